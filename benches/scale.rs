@@ -19,7 +19,7 @@
 //!
 //! # What bounds healing
 //!
-//! Both cores are busy, and clients keep about half of them (`src/protocol/shard/pace.rs`): so it is processor time. The nodes share
+//! Both cores are busy, and clients keep about half of them (`src/protocol/engine/pace.rs`): so it is processor time. The nodes share
 //! the cores, and each works with its share of threads, one at least. With a thread for each core in each node (`--threads 2`)
 //! threads of different nodes take the cores from each other, and what one node does passes from core to core: three nodes
 //! moved 393,000, 451,000 and 409,000 records a second after a kill, at 54, 46 and 42 % of the rate of rewards, with one
@@ -40,7 +40,7 @@
 //! rewards of three nodes, though. Copies in frames of their own, beside those of clients, a budget of copies for each
 //! reward, and frames of 4 KiB instead of 32 for several threads did not move more records for the rewards that they cost.
 //!
-//! A part adapts to a new view a few slots at a time (`src/protocol/shard/sweep.rs`). All at once, the longest wait of a client is
+//! A part adapts to a new view a few slots at a time (`src/protocol/engine/sweep.rs`). All at once, the longest wait of a client is
 //! twice as long: 41 ms instead of 19 with 100,000 players.
 //!
 //! `cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N] [--seconds N] [--threads N] [--json]

@@ -1,5 +1,5 @@
-//! What travels of a call: the request that an actor gets, and the outcome that its client gets; and the way out of a handler to
-//! other actors.
+//! What travels of a call: the request that a server gets, and the outcome that its client gets; and the way out of a handler to
+//! other servers.
 //!
 //! ```text
 //!   request:  [id of the client]  [who waits, if a handler asks]  what is asked  …
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::Request;
+use crate::protocol::engine::Request;
 use crate::protocol::types::{Key, KeyRef, NodeName, RequestId};
 use crate::sync::lock;
 
@@ -35,63 +35,63 @@ pub(crate) use outcome::{
 
 /// The first byte of what is asked: handle this call.
 const CALL: u8 = 0;
-/// A handler asks. A number of its call and the hashes of the actors that wait for the answer follow, and then what it asks.
+/// A handler asks. A number of its call and the hashes of the servers that wait for the answer follow, and then what it asks.
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-/// Handle the call that the actor wanted to get by now. The time follows.
+/// Handle the call that the server wanted to get by now. The time follows.
 const TIMER: u8 = 3;
 /// Say which version the state has, and tell a node of the next change. The node's name follows.
 const WATCH: u8 = 4;
 /// Say at once for whom the handler waits: see [`Question`].
 const WHOM: u8 = 5;
 
-/// The most actors that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
+/// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
 /// chain, the call waits until its client gives up.
 pub(crate) const WAITING_MAX: usize = 256;
 
-/// The hashes of the actors that wait for a call, the one that called first at the front.
+/// The hashes of the servers that wait for a call, the one that called first at the front.
 pub(crate) type Waiting = SmallVec<[u64; 2]>;
 
 /// The call of a handler that waits for the answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct HandlersCall {
-    /// The hash of its actor.
+    /// The hash of its server.
     pub(crate) caller: u64,
     /// A number of this call alone.
     pub(crate) number: u64,
 }
 
 thread_local! {
-    /// The hash of the actor whose handler this thread runs.
+    /// The hash of the server whose handler this thread runs.
     static RUNNING: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Sets the actor whose handler this thread runs, and returns the one before.
-pub(crate) fn set_running(actor: Option<u64>) -> Option<u64> {
-    RUNNING.replace(actor)
+/// Sets the server whose handler this thread runs, and returns the one before.
+pub(crate) fn set_running(server: Option<u64>) -> Option<u64> {
+    RUNNING.replace(server)
 }
 
-/// The actor whose handler this thread runs. It may call others through a node instead of its context.
+/// The server whose handler this thread runs. It may call others through a node instead of its context.
 pub(crate) fn running() -> Option<u64> {
     RUNNING.get()
 }
 
-/// What a request asks its actor to do.
+/// What a request asks its server to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Operation<'a> {
     /// Handle this encoded call.
     Call {
-        /// The actors that wait for the answer.
+        /// The servers that wait for the answer.
         waiting: Waiting,
         /// The call.
         call: &'a [u8],
     },
     /// Delete the state.
     Delete,
-    /// Handle the call that the actor wanted to get by that time, in milliseconds since 1970.
+    /// Handle the call that the server wanted to get by that time, in milliseconds since 1970.
     Timer(u64),
-    /// Say for whom the handler waits. A busy actor answers at once: see [`Question`].
+    /// Say for whom the handler waits. A busy server answers at once: see [`Question`].
     Whom,
     /// Say which version the state has. The part tells the node that asked of the next change: see [`watcher`].
     Version,
@@ -167,7 +167,7 @@ pub(crate) fn request(
     Ok(request_of(payload, once.is_some()))
 }
 
-/// Checks that the actor will read the same call.
+/// Checks that the server will read the same call.
 pub(crate) fn checked<T: Serialize + DeserializeOwned>(
     request: Request,
     call: &T,
@@ -176,12 +176,12 @@ pub(crate) fn checked<T: Serialize + DeserializeOwned>(
     Ok(request)
 }
 
-/// The request to delete an actor.
+/// The request to delete a server.
 pub(crate) fn delete() -> Request {
     request_of(Blob::from(&[DELETE]), false)
 }
 
-/// The same request, from a client with this id, or from a handler for which these actors wait.
+/// The same request, from a client with this id, or from a handler for which these servers wait.
 pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u64]) -> Request {
     let mut payload = Vec::new();
     begin(once, waiting, &mut payload);
@@ -189,7 +189,7 @@ pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u6
     request_of(payload.into(), once.is_some())
 }
 
-/// The request to handle the call that an actor wanted to get by `now`.
+/// The request to handle the call that a server wanted to get by `now`.
 pub(crate) fn timer(now: u64) -> Request {
     let [a, b, c, d, e, f, g, h] = now.to_le_bytes();
     request_of(Blob::from(&[TIMER, a, b, c, d, e, f, g, h]), false)
@@ -206,7 +206,7 @@ pub(crate) fn without_id(call: &[u8]) -> Request {
     request_of([&[CALL], call].concat().into(), false)
 }
 
-/// A question about the call of a handler. The actor that has the call answers at once, also if it is busy: whether the call is in its
+/// A question about the call of a handler. The server that has the call answers at once, also if it is busy: whether the call is in its
 /// queue, and for whom its own handler waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Question {
@@ -233,13 +233,13 @@ impl Question {
     }
 }
 
-/// The request for the version of an actor. `node` wants to hear of the next change.
+/// The request for the version of a server. `node` wants to hear of the next change.
 pub(crate) fn watch(node: &NodeName) -> Request {
     let payload = [&[WATCH], node.as_str().as_bytes()].concat();
     request_of(payload.into(), false)
 }
 
-/// The node that wants to hear of the next change of the actor that gets this request.
+/// The node that wants to hear of the next change of the server that gets this request.
 pub(crate) fn watcher(request: &Request) -> Option<NodeName> {
     match request.call() {
         [WATCH, name @ ..] => Some(NodeName::new(str::from_utf8(name).ok()?)),
@@ -268,7 +268,7 @@ pub struct Version {
     pub number: u64,
 }
 
-/// Carries calls to their actors. A node does.
+/// Carries calls to their servers. A node does.
 pub(crate) trait Calls: Send + Sync {
     /// Begins a call. Its outcome may be there at once. If the client stops waiting for it, the call goes on.
     ///
@@ -281,10 +281,10 @@ pub(crate) trait Calls: Send + Sync {
         patience: Option<Duration>,
     ) -> Result<Asked, CallError>;
 
-    /// Waits until all keepers have this version of an actor that lives here.
+    /// Waits until all keepers have this version of a server that lives here.
     ///
     /// # Errors
-    /// The actor lives elsewhere by now, or its keepers did not answer in time.
+    /// The server lives elsewhere by now, or its keepers did not answer in time.
     fn backed_up(
         &self,
         key: KeyRef<'_>,
@@ -292,7 +292,7 @@ pub(crate) trait Calls: Send + Sync {
         patience: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>>;
 
-    /// The latest version of an actor that this node has heard of. It follows the changes.
+    /// The latest version of a server that this node has heard of. It follows the changes.
     ///
     /// # Errors
     /// The node has stopped.
@@ -329,11 +329,11 @@ pub(crate) struct Cast {
 
 /// What a handler shares with the servers that it calls. It outlives the handler if the application keeps such a server.
 pub(crate) struct Handler {
-    /// Its actor, and the version that it began with.
-    actor: (Key, Version),
+    /// Its server, and the version that it began with.
+    server: (Key, Version),
     /// Whether that version is backed up.
     is_backed_up: AtomicBool,
-    /// The actors that wait for what the handler calls: its own actor comes last.
+    /// The servers that wait for what the handler calls: its own server comes last.
     waiting: Waiting,
     /// The casts that leave once the state is backed up. None after the handler has ended.
     casts: Mutex<Option<Vec<Cast>>>,
@@ -342,18 +342,18 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(actor: (Key, Version), waiting: Waiting) -> Arc<Self> {
+    pub(crate) fn new(server: (Key, Version), waiting: Waiting) -> Arc<Self> {
         let casts = Mutex::new(Some(Vec::new()));
         Arc::new(Self {
-            is_backed_up: AtomicBool::new(actor.1.number == 0),
-            actor,
+            is_backed_up: AtomicBool::new(server.1.number == 0),
+            server,
             waiting,
             casts,
             failure: Mutex::default(),
         })
     }
 
-    /// The actors that wait for the handler. None does once it has ended.
+    /// The servers that wait for the handler. None does once it has ended.
     pub(crate) fn waiting(&self) -> &[u64] {
         match lock(&self.casts).is_some() {
             true => &self.waiting,
@@ -367,7 +367,7 @@ impl Handler {
         calls: &dyn Calls,
         patience: Option<Duration>,
     ) -> Result<(), CallError> {
-        let (key, version) = &self.actor;
+        let (key, version) = &self.server;
         if !self.is_backed_up.load(Relaxed) && !self.waiting().is_empty() {
             calls.backed_up(key.borrowed(), *version, patience).await?;
             self.is_backed_up.store(true, Relaxed);

@@ -20,7 +20,7 @@ use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::Request;
+use crate::protocol::engine::Request;
 use crate::protocol::snapshot::Timer;
 use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
 use crate::supervisor::Restart;

@@ -44,7 +44,7 @@ use crate::net::names::PeerSpec;
 use crate::net::registry::{Claim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, Cuts, DialError, Net, NetConfig, incarnation};
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
 use crate::protocol::defect::Planted;
 use crate::protocol::members::{Failure, Members, Memory, Status};
 use crate::protocol::site::Site;
@@ -723,7 +723,7 @@ impl Node {
                 u64::MAX => (part + 1, 0),
                 to => (part, to),
             };
-            let next = (part < SHARDS).then_some((shared, part, from));
+            let next = (part < PARTS).then_some((shared, part, from));
             let names = page.keys.into_iter().map(|key| Ok(key.name().to_owned()));
             Ok(Some((stream::iter(names), next)))
         });

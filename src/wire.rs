@@ -21,7 +21,7 @@
 //!
 //! - Of a new kind of message, they say so ([`NotKnown`](crate::protocol::growing::NotKnown)), and go on. A request begins with its token,
 //!   so that its sender knows which one they mean.
-//! - A new variant inside a message makes the whole message unknown to them, or an answer [`Unknown`](crate::protocol::shard::Answer).
+//! - A new variant inside a message makes the whole message unknown to them, or an answer [`Unknown`](crate::protocol::engine::Answer).
 //!   So answer old questions in the old way.
 //! - A new form of a copy goes through [`FrameWriter::push_copy`], or old nodes would acknowledge it unread.
 //!
@@ -38,12 +38,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::WAITING_BYTES_MIN;
 use crate::encoding::{self, VALUE_BYTES_MAX};
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
 use crate::protocol::blob::{Blob, Raw};
+use crate::protocol::engine::{Copied, Msg};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::members;
+use crate::protocol::part::{Copies, FrameWriter, Head, Read, Taken};
 use crate::protocol::ring::RING_BYTES_MAX;
-use crate::protocol::shard::{Copied, Copies, FrameWriter, Head, Msg, Read, Taken};
 use crate::protocol::types::{ClusterId, Epoch, Key, KeyRef, Kind};
 
 #[cfg(test)]
@@ -55,12 +56,12 @@ pub(crate) use versions::{Release, TooFarApart, VERSION};
 /// The largest control message.
 const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-/// The largest backup: a state, the call of a timer, a long reply, and the short replies and ids that an actor remembers. It is
+/// The largest backup: a state, the call of a timer, a long reply, and the short replies and ids that a server remembers. It is
 /// below the longest frame of the transport.
 const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
 
 // One part has room for a call and a reply of the largest size, beside the share of parked messages.
-const _: () = assert!(WAITING_BYTES_MIN >= SHARDS * 4 * VALUE_BYTES_MAX);
+const _: () = assert!(WAITING_BYTES_MIN >= PARTS * 4 * VALUE_BYTES_MAX);
 
 /// Why bytes cannot be decoded. Only the messages before the defect were used.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,7 @@ mod sync {
 
 /// In place of `src/protocol`.
 mod protocol {
-    pub(crate) mod shard {
+    pub(crate) mod engine {
         pub(crate) use crate::queue::Queue;
     }
 }
@@ -23,7 +23,7 @@ mod protocol {
 #[path = "../src/actors/batch.rs"]
 mod batch;
 #[allow(dead_code, reason = "the protocol uses the rest")]
-#[path = "../src/protocol/shard/store/queue.rs"]
+#[path = "../src/protocol/engine/store/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]
 #[path = "../src/actors/turns.rs"]

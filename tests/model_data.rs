@@ -165,7 +165,7 @@ fn three_members_and_two_clients() {
 fn several_versions_under_way() {
     holds(
         &Cfg {
-            slow_actor: true,
+            slow_server: true,
             ..THREE
         },
         55_387,
@@ -179,7 +179,7 @@ fn several_versions_under_way() {
     );
     holds(
         &Cfg {
-            slow_actor: true,
+            slow_server: true,
             slow_puts: true,
             crashes: 0,
             ..THREE
@@ -205,7 +205,7 @@ fn copies_in_frames() {
         (
             Cfg {
                 framed: true,
-                slow_actor: true,
+                slow_server: true,
                 ..THREE
             },
             143_300,
@@ -301,7 +301,7 @@ fn requests_that_go_past_the_part() {
     holds(
         &Cfg {
             direct: true,
-            slow_actor: true,
+            slow_server: true,
             ..THREE
         },
         56_345,
@@ -434,7 +434,7 @@ fn more_losses_than_backups_break_nothing_but_the_promise_to_keep() {
     );
 }
 
-/// One client, whose actor may go to rest whenever it is idle.
+/// One client, whose server may go to rest whenever it is idle.
 const RESTED: Cfg = Cfg {
     clients: 1,
     rests: 1,
@@ -500,7 +500,7 @@ fn a_hint_may_be_wrong() {
 }
 
 #[test]
-fn an_actor_at_rest_is_asked_again() {
+fn a_server_at_rest_is_asked_again() {
     holds(
         &Cfg {
             retries: 1,
@@ -511,7 +511,7 @@ fn an_actor_at_rest_is_asked_again() {
     holds(
         &Cfg {
             ops: 2,
-            slow_actor: true,
+            slow_server: true,
             slow_puts: true,
             ..RESTED
         },
@@ -529,7 +529,7 @@ fn an_actor_at_rest_is_asked_again() {
 }
 
 #[test]
-fn an_actor_goes_to_rest_twice_in_one_epoch() {
+fn a_server_goes_to_rest_twice_in_one_epoch() {
     holds(
         &Cfg {
             rests: 2,
@@ -542,7 +542,7 @@ fn an_actor_goes_to_rest_twice_in_one_epoch() {
 }
 
 #[test]
-fn an_actor_goes_to_rest_beside_a_loss() {
+fn a_server_goes_to_rest_beside_a_loss() {
     holds(
         &Cfg {
             ops: 2,
@@ -565,7 +565,7 @@ fn an_actor_goes_to_rest_beside_a_loss() {
 }
 
 #[test]
-fn an_actor_with_two_backups_goes_to_rest() {
+fn a_server_with_two_backups_goes_to_rest() {
     holds(
         &Cfg {
             backups: 2,
@@ -578,7 +578,7 @@ fn an_actor_with_two_backups_goes_to_rest() {
 }
 
 #[test]
-fn an_actor_goes_to_rest_beside_a_join_or_a_leave() {
+fn a_server_goes_to_rest_beside_a_join_or_a_leave() {
     holds(
         &Cfg {
             live_every: 1,
@@ -602,7 +602,7 @@ fn an_actor_goes_to_rest_beside_a_join_or_a_leave() {
 
 /// It rests like any other, and two views later nothing is left of it.
 #[test]
-fn a_deleted_actor_is_forgotten() {
+fn a_deleted_server_is_forgotten() {
     const DELETED: Cfg = Cfg {
         ops: 2,
         deletes: true,
@@ -718,7 +718,7 @@ fn everything_at_rest_that_fits() {
                 ops: 2,
                 crashes: 1,
                 evicts: 1,
-                slow_actor: true,
+                slow_server: true,
                 slow_puts: true,
                 live_every: 64,
                 ..RESTED
@@ -784,7 +784,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_actor: true,
+                slow_server: true,
                 slow_puts: true,
                 ..three.clone()
             },
@@ -792,7 +792,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_actor: true,
+                slow_server: true,
                 clients: 1,
                 retries: 1,
                 ..three.clone()
@@ -801,7 +801,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_actor: true,
+                slow_server: true,
                 slow_puts: true,
                 clients: 1,
                 ..joined_by(0)
@@ -899,7 +899,7 @@ fn everything_that_fits() {
     all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
 }
 
-/// Four members, of which a call may end two. One of them hosts no actors, and forwards the call.
+/// Four members, of which a call may end two. One of them hosts no servers, and forwards the call.
 const DEADLY: Cfg = Cfg {
     init: 0b1111,
     frontends: 0b1000,
@@ -951,7 +951,7 @@ mod defects {
         }
     }
 
-    /// Its actor goes to rest, and another client asks.
+    /// Its server goes to rest, and another client asks.
     const RESTING: Cfg = Cfg {
         rests: 1,
         ops: 2,
@@ -1080,7 +1080,7 @@ mod defects {
     }
 
     #[test]
-    fn an_actor_that_does_not_hear_the_ids_applies_a_retry_twice() {
+    fn a_server_that_does_not_hear_the_ids_applies_a_retry_twice() {
         violates(I3, Defect::NoDedup, RETRIED);
     }
 
@@ -1106,7 +1106,7 @@ mod defects {
     }
 
     #[test]
-    fn an_actor_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
+    fn a_server_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
         let read = Cfg {
             clients: 2,
             ops: 2,
@@ -1130,12 +1130,12 @@ mod defects {
     }
 
     #[test]
-    fn an_actor_that_rests_without_a_version_of_its_own_is_never_served_again() {
+    fn a_server_that_rests_without_a_version_of_its_own_is_never_served_again() {
         violates(I4, Defect::RestSameVersion, RESTING);
     }
 
     #[test]
-    fn a_deleted_actor_is_back_where_its_record_goes_while_an_older_copy_is_left() {
+    fn a_deleted_server_is_back_where_its_record_goes_while_an_older_copy_is_left() {
         let cfg = Cfg {
             ops: 2,
             deletes: true,

@@ -3,8 +3,8 @@
 //! applied once within the time for which ids are remembered: see [`clients`].
 //!
 //! The [`Issuer`]s and the [`Ring`] are the real ones. A message that was sent can arrive at any time from then on, again
-//! and again, or never; the actor can crash, and then goes on from its backup. Only what is backed up is answered. Where the
-//! actor remembers fewer replies than are under way, it may refuse a request only if it has carried out that one or a later
+//! and again, or never; the server can crash, and then goes on from its backup. Only what is backed up is answered. Where the
+//! server remembers fewer replies than are under way, it may refuse a request only if it has carried out that one or a later
 //! one of the same node.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,14 +29,14 @@ struct Config {
     crashes: u8,
     /// How many requests are given up, all together.
     given_up: u8,
-    /// How many replies the actor remembers.
+    /// How many replies the server remembers.
     ring_len: usize,
     planted: Planted,
 }
 
-/// An actor: its memory, and how often it applied what.
+/// A server: its memory, and how often it applied what.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Actor {
+struct Server {
     ring: Ring,
     applied: BTreeMap<RequestId, u8>,
 }
@@ -54,8 +54,8 @@ struct State {
     issuers: Vec<Issuer>,
     issued: Vec<usize>,
     net: BTreeSet<Sent>,
-    actor: Actor,
-    backup: Actor,
+    server: Server,
+    backup: Server,
     resends: u8,
     crashes: u8,
     given_up: u8,
@@ -99,8 +99,8 @@ impl Model for Config {
             issuers: (0..self.issuers).map(issuer).collect(),
             issued: vec![0; self.issuers],
             net: BTreeSet::new(),
-            actor: Actor::default(),
-            backup: Actor::default(),
+            server: Server::default(),
+            backup: Server::default(),
             resends: 0,
             crashes: 0,
             given_up: 0,
@@ -112,7 +112,7 @@ impl Model for Config {
         let may_issue = (0..self.issuers).filter(|at| s.issued[*at] < self.requests);
         actions.extend(may_issue.map(Action::Issue));
         actions.extend(s.net.iter().copied().map(Action::Arrive));
-        if s.backup != s.actor {
+        if s.backup != s.server {
             actions.push(Action::Backup);
             if s.crashes < self.crashes {
                 actions.push(Action::Crash);
@@ -151,24 +151,24 @@ impl Model for Config {
                     again,
                     ..Ids::default()
                 };
-                match s.actor.ring.judge(ids, self.planted) {
+                match s.server.ring.judge(ids, self.planted) {
                     Known::New => {
-                        s.actor.ring.remember(ids, b"reply", self.ring_len);
-                        *s.actor.applied.entry(id).or_default() += 1;
+                        s.server.ring.remember(ids, b"reply", self.ring_len);
+                        *s.server.applied.entry(id).or_default() += 1;
                     }
                     Known::Replied(_) => {}
                     Known::Forgotten => {
                         let of_node = |other: &&RequestId| other.0 >> 100 == id.0 >> 100;
-                        let mut applied = s.actor.applied.keys().filter(of_node);
+                        let mut applied = s.server.applied.keys().filter(of_node);
                         let may_refuse = self.forgets() && applied.any(|other| *other >= id);
                         s.refused |= is_open && !may_refuse;
                     }
                 }
             }
-            Action::Backup => s.backup = s.actor.clone(),
+            Action::Backup => s.backup = s.server.clone(),
             Action::Crash => {
                 s.crashes += 1;
-                s.actor = s.backup.clone();
+                s.server = s.backup.clone();
             }
             Action::Hear(at, id) => s.issuers[at].close(id),
             Action::GiveUp(at, id) => {
@@ -182,23 +182,23 @@ impl Model for Config {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(ONCE, |_, s: &State| {
-                s.actor.applied.values().all(|times| *times <= 1)
+                s.server.applied.values().all(|times| *times <= 1)
             }),
             Property::always(KNOWN, |config: &Self, s: &State| {
-                let applied = |id: &RequestId| s.actor.applied.contains_key(id);
+                let applied = |id: &RequestId| s.server.applied.contains_key(id);
                 let mut open = s.open().map(|(_, id)| id).filter(applied);
-                let known = |id| s.actor.ring.iter().any(|(known, _)| known == id);
+                let known = |id| s.server.ring.iter().any(|(known, _)| known == id);
                 !s.refused && (config.forgets() || open.all(known))
             }),
             Property::sometimes(FORGETS, |_, s: &State| {
-                s.actor.ring.len() < s.actor.applied.len()
+                s.server.ring.len() < s.server.applied.len()
             }),
         ]
     }
 }
 
 impl Config {
-    /// Whether the actor may forget replies that nobody has heard.
+    /// Whether the server may forget replies that nobody has heard.
     fn forgets(&self) -> bool {
         self.ring_len < RING_LEN
     }
@@ -279,9 +279,9 @@ mod clients {
         pub planted: Planted,
     }
 
-    /// An actor: its memory, and when it applied what.
+    /// A server: its memory, and when it applied what.
     #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-    struct Actor {
+    struct Server {
         ring: Ring,
         applied: BTreeMap<RequestId, u64>,
     }
@@ -289,8 +289,8 @@ mod clients {
     #[derive(Clone, PartialEq, Eq, Hash, Debug)]
     pub(super) struct State {
         node: Issuer,
-        actor: Actor,
-        backup: Actor,
+        server: Server,
+        backup: Server,
         tries: u8,
         crashes: u8,
         /// How often most of the time has passed.
@@ -301,7 +301,7 @@ mod clients {
 
     #[derive(Clone, Copy, PartialEq, Debug)]
     pub(super) enum Action {
-        /// A client tries, on the node of the actor or on another one, which gives the try an id of its own.
+        /// A client tries, on the node of the server or on another one, which gives the try an id of its own.
         Try {
             once: RequestId,
             is_forwarded: bool,
@@ -318,8 +318,8 @@ mod clients {
         fn init_states(&self) -> Vec<State> {
             vec![State {
                 node: Issuer::new(&NodeId::new("a@h", 1), 0),
-                actor: Actor::default(),
-                backup: Actor::default(),
+                server: Server::default(),
+                backup: Server::default(),
                 tries: 0,
                 crashes: 0,
                 now: 0,
@@ -334,7 +334,7 @@ mod clients {
                 actions
                     .extend(tries.map(|(once, is_forwarded)| Action::Try { once, is_forwarded }));
             }
-            if s.backup != s.actor {
+            if s.backup != s.server {
                 actions.push(Action::Backup);
                 if s.crashes < self.crashes {
                     actions.push(Action::Crash);
@@ -357,21 +357,21 @@ mod clients {
                         span: id.map_or(0, |id| s.node.span(id, self.planted)),
                         again: false,
                     };
-                    if s.actor.ring.judge(ids, self.planted) == Known::New {
-                        s.actor.ring.pass(1 + s.now * PAUSE);
+                    if s.server.ring.judge(ids, self.planted) == Known::New {
+                        s.server.ring.pass(1 + s.now * PAUSE);
                         // There is room for one reply, so that the next try pushes it out.
-                        s.actor.ring.remember(ids, b"reply", 1);
-                        if let Some(at) = s.actor.applied.insert(once, s.now) {
+                        s.server.ring.remember(ids, b"reply", 1);
+                        if let Some(at) = s.server.applied.insert(once, s.now) {
                             let after = s.now - at;
                             s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));
                         }
                     }
                     id.inspect(|id| s.node.close(*id));
                 }
-                Action::Backup => s.backup = s.actor.clone(),
+                Action::Backup => s.backup = s.server.clone(),
                 Action::Crash => {
                     s.crashes += 1;
-                    s.actor = s.backup.clone();
+                    s.server = s.backup.clone();
                 }
                 Action::Pause => s.now += 1,
             }

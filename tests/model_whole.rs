@@ -246,7 +246,7 @@ fn a_node_leaves() {
 }
 
 #[test]
-fn an_actor_rests_between_two_requests_beside_a_crash() {
+fn a_server_rests_between_two_requests_beside_a_crash() {
     let budget = Budget {
         requests: 2,
         rests: 1,
@@ -478,7 +478,7 @@ mod defects {
     }
 
     #[test]
-    fn an_actor_that_does_not_hear_the_ids_applies_a_retry_twice() {
+    fn a_server_that_does_not_hear_the_ids_applies_a_retry_twice() {
         violates(checks::I3, Defect::NoDedup, CRASH);
     }
 }

@@ -26,7 +26,7 @@ const DEFECT_SEEDS: u64 = 6_000;
 
 /// What no run is expected to find: a late message of an earlier epoch that happens to fit, an unconfirmed grant whose home is
 /// lost just then, an outcome that is told as unknown and need not be, an outsider that counts votes, accepted views of several
-/// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted actor, a list that names too
+/// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, and a try that is later than any
 /// pause. The model checks find them, or the tests of the rule.

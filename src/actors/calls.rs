@@ -8,7 +8,7 @@ use slab::Slab;
 use tokio::sync::oneshot;
 
 use crate::panics::caught;
-use crate::protocol::shard::{Answer, Located, Page};
+use crate::protocol::engine::{Answer, Located, Page};
 use crate::protocol::types::Key;
 
 use super::load::{Load, Waits};

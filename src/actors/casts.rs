@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::call::{Calls, Cast, read_outcome};
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
-use crate::protocol::shard::Shard;
+use crate::protocol::engine::Engine;
 use crate::protocol::types::{Epoch, Key};
 
 /// The most handlers that wait in one part, or whose casts do. The casts of further ones are dropped, and their calls fail.
@@ -81,7 +81,7 @@ impl Casts {
 
     /// Takes the casts that may leave, in their order. Drops those of actors that live elsewhere now: nobody knows whether the
     /// change was backed up. `leased`: whether this node may answer clients.
-    pub(super) fn take_ready(&mut self, machine: &Shard, leased: bool) -> Vec<Cast> {
+    pub(super) fn take_ready(&mut self, machine: &Engine, leased: bool) -> Vec<Cast> {
         let mut ready = take(&mut self.ready);
         self.waiting
             .retain_mut(|it| match machine.backed_up(&it.key, it.gen_) {
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));
         // This node does not own the actor, so nobody knows whether the version was backed up.
         let me = Member::new(NodeId::new("a@h", 1), "h:1");
-        let machine = Shard::new(me.id.clone(), View::alone(ClusterId(1), me), 1, 1, 0);
+        let machine = Engine::new(me.id.clone(), View::alone(ClusterId(1), me), 1, 1, 0);
         assert!(casts.take_ready(&machine, true).is_empty());
         assert_eq!(waiting.try_recv(), Err(TryRecvError::Closed));
         assert!(kept(&mut casts));

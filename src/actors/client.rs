@@ -12,9 +12,9 @@ use crate::call::{self, Asked, Calls, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::log::warn;
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
+use crate::protocol::engine::{Answer, Located, Page, Request};
 use crate::protocol::members::Status;
-use crate::protocol::shard::{Answer, Located, Page, Request};
 use crate::protocol::types::{Key, KeyRef, Kind};
 
 use super::calls::{Client, Refused, Reply, Wait};
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The number of the part of the key space that a key belongs to.
 pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
     // This uses the high bits, since the low bits place the keys in the tables of a part.
-    (key.hash() >> 32) as usize % SHARDS
+    (key.hash() >> 32) as usize % PARTS
 }
 
 impl Shared {

@@ -1,4 +1,4 @@
-//! The report for the client of a call that ended its nodes. The rule is in `protocol/shard/suspects.rs`.
+//! The report for the client of a call that ended its nodes. The rule is in `protocol/engine/suspects.rs`.
 
 use crate::call::Operation;
 use crate::error::Crash;
@@ -72,7 +72,7 @@ mod tests {
         #[derive(Serialize, Deserialize)]
         struct Add(u64);
 
-        let reason = |request: crate::protocol::shard::Request| {
+        let reason = |request: crate::protocol::engine::Request| {
             let crash = crash("shop", "bob", "a@h, b@h", request.call());
             let text = crash.to_string();
             let reason = text.strip_prefix(

@@ -1,7 +1,7 @@
 //! Drives one part of the key space: passes what arrives to the part's machine, and carries out the machine's effects.
 //!
 //! ```text
-//!   inbox ──▶ Driver ──▶ Shard (the machine) ──▶ effects
+//!   inbox ──▶ Driver ──▶ Engine (the machine) ──▶ effects
 //!                                                  ├─▶ Exchange: frames to other nodes
 //!                                                  ├─▶ Players: start, run, stop
 //!                                                  └─▶ answers to clients
@@ -20,11 +20,12 @@ use crate::clock;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::log::{debug, error, info};
 use crate::net::Ties;
-use crate::protocol::SHARDS;
-use crate::protocol::ring::REMEMBERED_MS;
-use crate::protocol::shard::{
-    Answer, Due, Effect, Input, Msg, Out, PREFETCHED, Progress, REQUEST_BYTES, Ran, Request, Shard,
+use crate::protocol::PARTS;
+use crate::protocol::engine::{
+    Answer, Due, Effect, Engine, Input, Msg, PREFETCHED, Progress, REQUEST_BYTES, Ran, Request,
 };
+use crate::protocol::part::Out;
+use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::snapshot::is_blank;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -57,7 +58,7 @@ const ROUNDS_MAX: usize = 4;
 pub(super) struct Driver {
     shared: Arc<Shared>,
     part: Arc<Part>,
-    machine: Shard,
+    machine: Engine,
     out: Out,
     /// The frame that is being filled.
     frame: Frame,
@@ -457,7 +458,7 @@ impl Driver {
             self.players.looked_at(idler, rests);
         }
         self.rest_stateless();
-        let players = self.machine.actors();
+        let players = self.machine.servers();
         self.part.players.store(players, Ordering::Relaxed);
     }
 
@@ -715,12 +716,12 @@ impl Driver {
 }
 
 /// Creates the machine of a part.
-fn machine(shared: &Shared, part: &Part, me: NodeId, view: View) -> Shard {
+fn machine(shared: &Shared, part: &Part, me: NodeId, view: View) -> Engine {
     let config = &shared.config;
-    let waiting_max = (config.waiting_max / SHARDS).max(1);
-    let mut machine = Shard::new(me, view, config.backups, waiting_max, part.index as u16)
+    let waiting_max = (config.waiting_max / PARTS).max(1);
+    let mut machine = Engine::new(me, view, config.backups, waiting_max, part.index as u16)
         .with_bytes_max(part.load.bytes_max())
-        .with_slots_max((config.actors_max / SHARDS).max(1))
+        .with_slots_max((config.actors_max / PARTS).max(1))
         .with_blanks_for(REMEMBERED_MS / TICK.as_millis() as u64);
     machine.plant(shared.planted);
     machine

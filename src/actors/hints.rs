@@ -1,6 +1,6 @@
 //! Remembers who owned a key a moment ago. A request then goes to the owner without a question to the key's home, also while a
 //! home that has just joined does not know the owner yet. An entry may be wrong, which costs a detour (see
-//! [`Input::Request`](crate::protocol::shard::Input::Request)). So each entry is forgotten within two turns, or earlier if
+//! [`Input::Request`](crate::protocol::engine::Input::Request)). So each entry is forgotten within two turns, or earlier if
 //! there are too many.
 
 use std::collections::HashMap;

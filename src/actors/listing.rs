@@ -4,7 +4,7 @@
 use tokio::sync::oneshot;
 
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::{PREFETCHED, Shard};
+use crate::protocol::engine::{Engine, PREFETCHED};
 use crate::protocol::types::{Key, Kind, NodeId};
 
 /// How many keys are looked up between two rounds.
@@ -23,7 +23,7 @@ pub(super) struct Listing {
 
 impl Listing {
     /// Begins a list of the actors of that kind. Collects all their keys at once.
-    pub(super) fn begin(machine: &Shard, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
+    pub(super) fn begin(machine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
         let keys = machine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
         Self {
@@ -34,7 +34,7 @@ impl Listing {
     }
 
     /// Looks up the next keys. Returns None when the list is complete and sent, or when nobody waits for it.
-    pub(super) fn go_on(mut self, machine: &Shard) -> Option<Self> {
+    pub(super) fn go_on(mut self, machine: &Engine) -> Option<Self> {
         if self.port.is_closed() {
             return None;
         }
@@ -60,12 +60,12 @@ impl Listing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::shard::{Input, Request};
+    use crate::protocol::engine::{Input, Request};
     use crate::protocol::types::{ClusterId, Epoch, Member};
     use crate::protocol::view::View;
 
     /// A part of `a@h`, in a cluster with `b@h`, that owns the actors of these names.
-    fn owner_of(names: &[String]) -> Shard {
+    fn owner_of(names: &[String]) -> Engine {
         let member = |name: &str| Member::new(NodeId::new(name, 1), name);
         let view = View {
             cluster: ClusterId(1),
@@ -75,7 +75,7 @@ mod tests {
             terms: Default::default(),
             later: Default::default(),
         };
-        let mut shard = Shard::new(NodeId::new("a@h", 1), view, 1, usize::MAX, 0);
+        let mut engine = Engine::new(NodeId::new("a@h", 1), view, 1, usize::MAX, 0);
         for (token, name) in (0..).zip(names) {
             let request = Request {
                 id: None,
@@ -92,24 +92,24 @@ mod tests {
                 request,
                 hint,
             };
-            shard.handle(true, input, &mut Vec::new());
+            engine.handle(true, input, &mut Vec::new());
         }
-        shard
+        engine
     }
 
     #[test]
     fn a_list_made_in_steps_has_all_actors_of_its_kind() {
         // This node is the home of half of the names, and so owns those at once.
         let names: Vec<String> = (0..5 * AT_ONCE).map(|n| n.to_string()).collect();
-        let shard = owner_of(&names);
-        let mut owned: Vec<Key> = shard.owned_keys().collect();
+        let engine = owner_of(&names);
+        let mut owned: Vec<Key> = engine.owned_keys().collect();
         assert!(owned.len() > AT_ONCE, "one step must not be enough");
         let (port, mut answer) = oneshot::channel();
         let (other, mut none) = oneshot::channel();
-        let mut listing = Some(Listing::begin(&shard, Kind(1), port));
+        let mut listing = Some(Listing::begin(&engine, Kind(1), port));
         let mut steps = 0;
         while let Some(made) = listing.take() {
-            listing = made.go_on(&shard);
+            listing = made.go_on(&engine);
             steps += 1;
         }
         assert_eq!(steps, owned.len().div_ceil(AT_ONCE));
@@ -123,8 +123,8 @@ mod tests {
         found.sort();
         assert_eq!(found, owned);
         assert!(
-            Listing::begin(&shard, Kind(2), other)
-                .go_on(&shard)
+            Listing::begin(&engine, Kind(2), other)
+                .go_on(&engine)
                 .is_none()
         );
         assert_eq!(none.try_recv().expect("it is complete"), []);
@@ -132,12 +132,12 @@ mod tests {
 
     #[test]
     fn a_list_that_nobody_waits_for_ends() {
-        let shard = owner_of(&(0..5 * AT_ONCE).map(|n| n.to_string()).collect::<Vec<_>>());
+        let engine = owner_of(&(0..5 * AT_ONCE).map(|n| n.to_string()).collect::<Vec<_>>());
         let (port, answer) = oneshot::channel();
         drop(answer);
         assert!(
-            Listing::begin(&shard, Kind(1), port)
-                .go_on(&shard)
+            Listing::begin(&engine, Kind(1), port)
+                .go_on(&engine)
                 .is_none()
         );
     }

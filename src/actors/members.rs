@@ -16,7 +16,7 @@ use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
 use crate::net::incarnation::is_credible;
 use crate::net::registry::Claim;
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
 use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -61,7 +61,7 @@ pub(crate) struct State {
 }
 
 /// All parts of the key space, one bit each.
-const ALL: u32 = (1 << SHARDS) - 1;
+const ALL: u32 = (1 << PARTS) - 1;
 
 impl Drop for MembersActor {
     fn drop(&mut self) {

@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 use crate::call::Cast;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
+use crate::protocol::engine::{Ran, Request};
 use crate::protocol::members::Failure;
-use crate::protocol::shard::{Ran, Request};
 use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 

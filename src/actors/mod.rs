@@ -1,7 +1,7 @@
 //! The ractor actors that drive the protocol: one for the membership, one for each part of the key space, and one for each
 //! player, unless the players share the actor of their part.
 //!
-//! Names: a *part* of the key space is a `Part` here, a `Shard` in the protocol, and a *lane* in `net/`. A *player* here is an
+//! Names: a *part* of the key space is a `Part` here, an `Engine` in the protocol, and a *lane* in `net/`. A *player* here is an
 //! *actor* in the protocol.
 //!
 //! The way of a reward, down to the keeper of its player and back:
@@ -10,7 +10,7 @@
 //! 2. [`part`] admits the call, and finds the player if it lives here.
 //! 3. [`player_slot`] runs the handler in the client's task: [`player`] decodes the call, changes the state, and encodes it.
 //! 4. [`inbox`] takes the outcome to the part, and wakes the part's actor: [`runner`], which runs the driver.
-//! 5. [`driver`] passes the outcome to the machine, `protocol/shard`, which wants the new state copied.
+//! 5. [`driver`] passes the outcome to the machine, `protocol/engine`, which wants the new state copied.
 //! 6. [`driver`] fills a frame from the outbox for the keeper's node, and `net/` sends it.
 //! 7. On the keeper's node, [`intake`] puts the frame into the inbox of the same part. If only a few frames came, the thread
 //!    that read them also runs the driver. The machine stores the copy.

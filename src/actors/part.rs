@@ -16,7 +16,7 @@ use tokio::task;
 
 use crate::call::{self, Calls};
 use crate::log::throttle::Throttle;
-use crate::protocol::shard::{Answer, Located, Page, REQUEST_BYTES, Request};
+use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request};
 use crate::protocol::types::{KeyRef, Kind, NodeName};
 
 use super::calls::{Client, Port, Refused, Reply, Wait};
@@ -59,7 +59,7 @@ pub(crate) struct Limits {
 
 /// What clients, players and the driver of one part share.
 pub(crate) struct Part {
-    /// The number of the part, from 0 to [`SHARDS`](crate::protocol::SHARDS) - 1.
+    /// The number of the part, from 0 to [`PARTS`](crate::protocol::PARTS) - 1.
     pub(crate) index: usize,
     pub(crate) home: Arc<Home>,
     pub(crate) inbox: Inbox<ToPart>,

@@ -19,8 +19,8 @@ use crate::error::Crash;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, NewTimer};
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::blob::Blob;
+use crate::protocol::engine::{Ran, Request};
 use crate::protocol::ring::{Ids, REMEMBERED_MS};
-use crate::protocol::shard::{Ran, Request};
 use crate::protocol::snapshot::Timer;
 use crate::protocol::types::Epoch;
 

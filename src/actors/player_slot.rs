@@ -25,7 +25,7 @@ use crate::call::{self, CallFailure, Cast, Passing, Question};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::{Answer, Ran, Request};
+use crate::protocol::engine::{Answer, Ran, Request};
 
 use super::calls::{Client, Port, Reply, Wait};
 use super::contain::discard;

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use ractor::{ActorCell, ActorId};
 
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::Request;
+use crate::protocol::engine::Request;
 use crate::protocol::types::{Epoch, Key};
 use crate::supervisor::{Exit, FailedStarts, Verdict};
 
@@ -195,7 +195,7 @@ impl Players {
         }
         let due = self.idle.turn(now);
         self.part.turn.store(self.idle.now(), Relaxed);
-        let awake_max = self.shared.config.awake_max / SHARDS;
+        let awake_max = self.shared.config.awake_max / PARTS;
         let too_many = self.part.residents.len().saturating_sub(awake_max);
         let early = self.idle.first(too_many);
         let due = due.into_iter().map(|key| (key, false));

@@ -6,7 +6,7 @@ use hashbrown::HashTable;
 use ractor::ActorId;
 
 use crate::protocol::blob::Blob;
-use crate::protocol::shard::Request;
+use crate::protocol::engine::Request;
 use crate::protocol::types::{KeyRef, spread};
 
 use super::calls::{Client, Reply};

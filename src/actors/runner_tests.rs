@@ -17,8 +17,8 @@ use crate::gen_server::{Answer, BoxError, Context, GenServer};
 use crate::net::until;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
+use crate::protocol::engine::{Ran, Request};
 use crate::protocol::placement::Placement;
-use crate::protocol::shard::{Ran, Request};
 use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 
 use super::*;

@@ -14,7 +14,7 @@ use crate::guardian::Guardian;
 use crate::info::ViewInfo;
 use crate::log::warn;
 use crate::net::{Net, Ties};
-use crate::protocol::SHARDS;
+use crate::protocol::PARTS;
 use crate::protocol::defect::Planted;
 use crate::protocol::members::Msg;
 use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
@@ -31,7 +31,7 @@ use super::messages::{ToMembers, ToPart};
 use super::part::{Home, Limits, Part};
 
 /// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
-pub(crate) const CONTROL_LANE: usize = SHARDS;
+pub(crate) const CONTROL_LANE: usize = PARTS;
 
 /// One node.
 pub(crate) struct Shared {
@@ -72,8 +72,8 @@ impl Shared {
         planted: Planted,
     ) -> Self {
         let info = ViewInfo::of(&View::alone(cluster, Member::new(me.clone(), "")));
-        let bytes_max = config.waiting_bytes_max / SHARDS;
-        let waiting_max = (config.waiting_max / SHARDS).max(1);
+        let bytes_max = config.waiting_bytes_max / PARTS;
+        let waiting_max = (config.waiting_max / PARTS).max(1);
         let lease = Arc::new(Lease::new());
         let data = config.data.as_ref().filter(|_| config.crash_files);
         let home = Arc::new(Home {
@@ -89,7 +89,7 @@ impl Shared {
             name: me.name.clone(),
             types,
             planted,
-            parts: (0..SHARDS)
+            parts: (0..PARTS)
                 .map(|index| {
                     let load = Load::new(bytes_max, waiting_max);
                     let (home, lease) = (Arc::clone(&home), Arc::clone(&lease));

@@ -1,7 +1,7 @@
 //! Gives tasks their turns with a player: only one task at a time has the player, and its queued calls are handled in order.
 //! `tests/interleavings.rs` tries all interleavings of a few tasks.
 
-use crate::protocol::shard::Queue;
+use crate::protocol::engine::Queue;
 use crate::sync::{Mutex, MutexGuard, lock};
 
 /// A player `P` with its queue of calls `C`. While a handler waits for something, it has the player, and `W` stands for the

@@ -22,22 +22,22 @@ pub(crate) const REASON_MAX: usize = 1024;
 /// How many causes of an error are looked at.
 const CAUSES_MAX: usize = 100;
 
-/// Why a call has no answer, although its actor's node had it. The state did not change, unless the answer was forgotten.
+/// Why a call has no answer, although its server's node had it. The state did not change, unless the answer was forgotten.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum CallFailure {
-    /// The actor crashed on it.
+    /// The server crashed on it.
     Crashed(Crash),
     /// The handler returned an error.
     Failed(String),
     /// The call, the answer or the state cannot be written or read.
     Codec(String),
-    /// The call was carried out, and its actor has forgotten the answer.
+    /// The call was carried out, and its server has forgotten the answer.
     Forgotten,
     /// The handler failed since it could not reach another server.
     Passing(Passing),
 }
 
-/// Why a handler could not do its work this time. A retry may succeed, so the actor does not remember this.
+/// Why a handler could not do its work this time. A retry may succeed, so the server does not remember this.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Passing {
     Unknown { timeout_ms: u64 },

@@ -46,15 +46,15 @@ defects! {
     NoOrphanCopy,
     /// An owner sends its state if its keepers differ from those of the view before, whatever was acknowledged.
     PushByDiff,
-    /// A node that leaves counts on its keepers to have the last version of each actor, without their acknowledgements.
+    /// A node that leaves counts on its keepers to have the last version of each server, without their acknowledgements.
     KeepersPresumed,
     /// Authority is carried over if the home did not change, also when the barrier before never completed.
     CarryWithoutComplete,
     /// The owner answers before its keepers acknowledged.
     ReplyBeforeAck,
-    /// An actor answers a read by itself, even if the state that it reads is not backed up.
+    /// A server answers a read by itself, even if the state that it reads is not backed up.
     ReadAhead,
-    /// The actor does not get the ids of requests, so it recognises no retry.
+    /// The server does not get the ids of requests, so it recognises no retry.
     NoDedup,
     /// A retry is answered at once, even if the changes of the first try are not backed up yet.
     DedupReplyAtOnce,
@@ -64,26 +64,26 @@ defects! {
     RegrantUnconfirmed,
     /// The owner counts the grant as the acknowledgement of the home's copy.
     GrantIsAck,
-    /// A node that puts an actor to rest drops its own copy before the others are acknowledged.
+    /// A node that puts a server to rest drops its own copy before the others are acknowledged.
     RestWithoutAcks,
-    /// The record of an actor at rest has the version that its owner put last, not the next one.
+    /// The record of a server at rest has the version that its owner put last, not the next one.
     RestSameVersion,
-    /// A node accepts a grant for a claim that it sent before it put the actor to rest.
+    /// A node accepts a grant for a claim that it sent before it put the server to rest.
     GrantBeforeRest,
-    /// The record of a deleted actor is dropped when the first barrier is complete, while other nodes may have older
+    /// The record of a deleted server is dropped when the first barrier is complete, while other nodes may have older
     /// copies.
     BlankDroppedEarly,
-    /// A record of an actor at rest counts as in place although there are new members.
+    /// A record of a server at rest counts as in place although there are new members.
     RestedKept,
-    /// The record of a deleted actor is dropped at the next chance, while clients may still try again what they asked.
+    /// The record of a deleted server is dropped at the next chance, while clients may still try again what they asked.
     BlankForgotten,
     /// A node that forwards a request says that it has received the replies to all earlier ones, even if it has not.
     UnheardForgotten,
     /// The home makes a node the owner that does not host the server type.
     AnybodyHosts,
-    /// An actor carries out a late copy of a request whose reply was received and forgotten.
+    /// A server carries out a late copy of a request whose reply was received and forgotten.
     LateRequest,
-    /// An actor forgets the ids of clients after a few later calls, however little time has passed.
+    /// A server forgets the ids of clients after a few later calls, however little time has passed.
     IdForgottenEarly,
     /// Nobody minds which nodes share a machine.
     MachinesIgnored,

@@ -244,7 +244,7 @@ pub enum Input {
         /// The latest incarnation that the peer knows.
         known: u64,
     },
-    /// A part of this node wants a view after that one, with the same members: see `shard/blanks.rs`.
+    /// A part of this node wants a view after that one, with the same members: see `engine/blanks.rs`.
     Renew(Epoch),
     /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an operator has listed.
     Answered {
@@ -318,7 +318,7 @@ pub enum Effect {
         rule: &'static str,
     },
     /// Data may be lost with members that vanished since the last complete barrier: there are too many of them, or less
-    /// than a majority goes on. An actor is lost if its owner and all its keepers are among them.
+    /// than a majority goes on. A server is lost if its owner and all its keepers are among them.
     PossibleLoss {
         /// The epoch in which the loss was found.
         epoch: Epoch,

@@ -88,7 +88,7 @@ impl Placement {
         self.active.is_empty()
     }
 
-    /// Whether `id` is an active member, which can own actors and hold copies.
+    /// Whether `id` is an active member, which can own servers and hold copies.
     pub fn is_active(&self, id: &NodeId) -> bool {
         self.position(id).is_some()
     }

@@ -1,31 +1,31 @@
-//! The memory that makes a retry safe: the last requests of an actor, each with its reply. It is part of the state that
-//! is backed up, so that it moves with the actor from node to node (invariant I3).
+//! The memory that makes a retry safe: the last requests of a server, each with its reply. It is part of the state that
+//! is backed up, so that it moves with the server from node to node (invariant I3).
 //!
 //! ```text
-//!   Issuer, where a client asked:  open ids  ──request: id, span──▶  Ring, at the actor
+//!   Issuer, where a client asked:  open ids  ──request: id, span──▶  Ring, at the server
 //!                                     ▲                               replies to requests that may be retried
 //!                                     └────────────reply──────────────┘  │ no room for the reply
 //!                                                                       ▼
 //!                                        of a client: its id, for minutes    of a node: its latest id
 //! ```
 //! A node that forwards a request gives it an id, and says how far back its own ids may still be retried. Older requests
-//! are answered or given up: the actor forgets their replies, and does not carry out copies that come late. So a ring has
+//! are answered or given up: the server forgets their replies, and does not carry out copies that come late. So a ring has
 //! as many replies as requests are under way, not 32. This follows RIFL's acknowledgements (Lee, Park, Kejriwal,
 //! Matsushita and Ousterhout, 2015), without a session to keep.
 //!
 //! *Failures are replies.* A copy of a request can come late in many ways: its node sent it twice, or again under a new
-//! view, to another node; or the actor has moved meanwhile. Only a memory that moves with the actor recognises all these
+//! view, to another node; or the server has moved meanwhile. Only a memory that moves with the server recognises all these
 //! copies. So the ring remembers failed requests as well: a copy of one gets the same failure, and is not carried out.
 //!
 //! *Forgotten replies do no harm.* When there are too many replies, the ring forgets the oldest, and of the long ones all but the
-//! latest. It keeps the latest forgotten id of each node. The ids of a node grow, and its requests reach an actor in this order.
+//! latest. It keeps the latest forgotten id of each node. The ids of a node grow, and its requests reach a server in this order.
 //! So a request with a later id was never carried out, however many requests of other nodes were. A request with an earlier id
 //! may have been carried out: it is not carried out again, and its outcome is unknown.
 //!
 //! *The ids of clients outlive their replies.* A first try can lie in the input of a node that hangs, while the client is answered
 //! elsewhere and never asks again. When the node wakes up, the try is new to it: it gets a new id from the node, and nothing but
 //! the client's id tells that it was carried out. The ids of clients have no order, so the ring must have each of them. How many
-//! others came meanwhile says nothing of how late a try can come: a busy actor gets 32 within a millisecond. So an id counts for
+//! others came meanwhile says nothing of how late a try can come: a busy server gets 32 within a millisecond. So an id counts for
 //! a time, and `ring/old_ids.rs` bounds the memory that this takes. Why this is enough:
 //!
 //! - Each request with a client's id that is carried out puts the id among the entries. An id leaves the entries only for the old
@@ -50,7 +50,7 @@ pub use issuer::{Issuer, LIFE_MAX};
 use old_ids::OldIds;
 pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
 
-/// How many replies an actor remembers for clients that gave an id, and as many for nodes that forwarded a request.
+/// How many replies a server remembers for clients that gave an id, and as many for nodes that forwarded a request.
 pub const RING_LEN: usize = 32;
 
 /// For how many nodes the latest forgotten id is kept. When the list is full, a repeated request of a node that is not in
@@ -91,7 +91,7 @@ struct Past {
     of_clients: OldIds,
 }
 
-/// How an actor recognises a request.
+/// How a server recognises a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ids {
     /// The id from the client. Its retries on any node have the same id.

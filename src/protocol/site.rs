@@ -48,9 +48,9 @@ impl Site {
     }
 }
 
-/// Whether each actor has a copy left, if those at `gone` are lost of the nodes at `all`, each of which had its copies.
+/// Whether each server has a copy left, if those at `gone` are lost of the nodes at `all`, each of which had its copies.
 ///
-/// An actor has `backups + 1` copies at least, on as many machines and zones as possible: see `placement.rs`. So it stands the loss of
+/// A server has `backups + 1` copies at least, on as many machines and zones as possible: see `placement.rs`. So it stands the loss of
 /// whole machines, or whole zones, as long as these are no more than `backups`, and not all.
 pub fn stands(backups: usize, gone: &[Site], all: &[Site]) -> bool {
     let stands = |part: fn(&Site) -> Site| {

@@ -1,4 +1,4 @@
-//! What the keepers store of an actor: its state, the call that it wants later, and its memory of requests.
+//! What the keepers store of a server: its state, the call that it wants later, and its memory of requests.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::blob::{Blob, Raw};
 use super::growing::{self, Later};
 use super::ring::Ring;
 
-/// What the keepers store of an actor.
+/// What the keepers store of a server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The state. This must be the first field, for [`is_blank`] and [`due`].
@@ -19,19 +19,19 @@ pub struct Snapshot {
     pub later: Later,
 }
 
-/// The state of an actor, as the layer above encodes it.
+/// The state of a server, as the layer above encodes it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Content<B> {
-    /// No call has succeeded since the actor was created or deleted.
+    /// No call has succeeded since the server was created or deleted.
     #[default]
     Nothing,
     /// The state.
     State(B),
-    /// The state of an actor that wants a call later.
+    /// The state of a server that wants a call later.
     Timed(Timer<B>, B),
 }
 
-/// A call that an actor wants to get later: see `shard/timers.rs`.
+/// A call that a server wants to get later: see `engine/timers.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Timer<B> {
     /// When, in milliseconds since 1970. This must be the first field, for [`due`].
@@ -67,17 +67,17 @@ impl<B> Content<B> {
     }
 }
 
-/// Whether an encoded [`Snapshot`] has no state, so that the next call creates the actor anew.
+/// Whether an encoded [`Snapshot`] has no state, so that the next call creates the server anew.
 pub fn is_blank(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
-/// When the actor of an encoded [`Snapshot`] wants a call.
+/// When the server of an encoded [`Snapshot`] wants a call.
 pub fn due(snapshot: &[u8]) -> Option<u64> {
     timer(snapshot).map(|(due, _)| due)
 }
 
-/// When the actor of an encoded [`Snapshot`] wants a call, and how many milliseconds after it has asked for it.
+/// When the server of an encoded [`Snapshot`] wants a call, and how many milliseconds after it has asked for it.
 pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
     match snapshot {
         [2, rest @ ..] => {

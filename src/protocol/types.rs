@@ -176,7 +176,7 @@ pub struct Terms {
     pub lease: Millis,
     /// How long the ponger promises not to vote the pinger out; longer than `lease`, for clocks that drift.
     pub promise: Millis,
-    /// How many backups each actor has.
+    /// How many backups each server has.
     pub backups: u64,
     /// What nodes do after a possible loss.
     pub on_possible_loss: OnPossibleLoss,
@@ -392,10 +392,10 @@ impl Kind {
     }
 }
 
-/// The longest name of an actor, in bytes.
+/// The longest name of a server, in bytes.
 pub const KEY_BYTES_MAX: usize = 255;
 
-/// Names one actor in the cluster: its server type and its own name.
+/// Names one server in the cluster: its server type and its own name.
 ///
 /// A key stores its hash, since each request looks it up several times. It stores short names inline, since keys are cloned
 /// a lot.
@@ -440,7 +440,7 @@ fn is_plain(name: &[u8]) -> bool {
 }
 
 impl Key {
-    /// The key of the actor `name` of the server type `kind`.
+    /// The key of the server `name` of the server type `kind`.
     pub fn new(kind: Kind, name: impl Into<SmolStr>) -> Self {
         let name = name.into();
         let hash = KeyRef::new(kind, &name).hash;
@@ -448,7 +448,7 @@ impl Key {
         Self { hash, name }
     }
 
-    /// Whether `name` can name an actor: 1 to [`KEY_BYTES_MAX`] bytes, without control characters.
+    /// Whether `name` can name a server: 1 to [`KEY_BYTES_MAX`] bytes, without control characters.
     ///
     /// # Errors
     /// What is wrong with it, and what to do.
@@ -488,7 +488,7 @@ impl Key {
         self.name.kind
     }
 
-    /// The actor's own name.
+    /// The server's own name.
     pub fn name(&self) -> &str {
         &self.name.name
     }
@@ -522,12 +522,12 @@ pub struct KeyRef<'a> {
 }
 
 impl<'a> KeyRef<'a> {
-    /// The key of the actor `name` of the server type `kind`; the name is not [checked](Key::check).
+    /// The key of the server `name` of the server type `kind`; the name is not [checked](Key::check).
     pub fn new(kind: Kind, name: &'a str) -> Self {
         Self::of(kind, name.as_bytes())
     }
 
-    /// Like [`KeyRef::new`], for bytes from a peer. `None` if they cannot name an actor.
+    /// Like [`KeyRef::new`], for bytes from a peer. `None` if they cannot name a server.
     pub(crate) fn read(kind: Kind, name: &'a [u8]) -> Option<Self> {
         let is_name = |name: &[u8]| str::from_utf8(name).is_ok_and(|name| Key::check(name).is_ok());
         let is_short = (1..=KEY_BYTES_MAX).contains(&name.len());
@@ -559,7 +559,7 @@ impl<'a> KeyRef<'a> {
         self.kind
     }
 
-    /// The actor's own name.
+    /// The server's own name.
     pub fn name(&self) -> &'a str {
         str::from_utf8(self.name).expect("a name is a string")
     }

@@ -59,7 +59,7 @@ impl View {
         self.members.iter().find(|m| m.id.name == *name)
     }
 
-    /// Members that hold copies and own actors: all but the leaving.
+    /// Members that hold copies and own servers: all but the leaving.
     pub fn active(&self) -> impl Iterator<Item = &NodeId> {
         self.ids().filter(|id| !self.leaving.contains(id))
     }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::call::{Asked, Calls, Version};
 use crate::error::CallError;
-use crate::protocol::shard::Request;
+use crate::protocol::engine::Request;
 use crate::protocol::types::KeyRef;
 
 /// There are no other servers.

@@ -22,7 +22,8 @@ use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
-use crate::protocol::shard::{Answer, Effect, Input, Out, Progress, Ran, Request, Shard};
+use crate::protocol::engine::{Answer, Effect, Engine, Input, Progress, Ran, Request};
+use crate::protocol::part::Out;
 use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, NodeName, RequestId};
 use crate::protocol::view::View;
 use crate::wire::{self, Frame};
@@ -109,7 +110,7 @@ fn run<G: GenServer>(
 /// A process of a node.
 struct Process<G: GenServer> {
     id: NodeId,
-    part: Shard,
+    part: Engine,
     out: Out,
     /// The server, if it lives here.
     actor: Option<(Epoch, Player<G>)>,
@@ -237,7 +238,7 @@ impl<'a, G: GenServer> World<'a, G> {
     }
 
     fn start(&mut self, id: NodeId, view: View) {
-        let mut part = Shard::new(id.clone(), view, 1, WAITING_MAX, 0);
+        let mut part = Engine::new(id.clone(), view, 1, WAITING_MAX, 0);
         part.plant(self.planted);
         let process = Process {
             part,
@@ -337,7 +338,7 @@ impl<'a, G: GenServer> World<'a, G> {
     }
 
     /// Has a part take a step, and carries out what follows.
-    fn step(&mut self, id: &NodeId, step: impl FnOnce(&mut Shard, bool, &mut Out)) {
+    fn step(&mut self, id: &NodeId, step: impl FnOnce(&mut Engine, bool, &mut Out)) {
         let is_member = self.view.contains(id) && !self.cut.contains(id);
         let Some(process) = self.processes.get_mut(id) else {
             return;

@@ -7,7 +7,7 @@ mod samples;
 use proptest::prelude::*;
 
 use super::*;
-use crate::protocol::shard::Copies;
+use crate::protocol::part::Copies;
 
 const CLUSTER: ClusterId = ClusterId(7);
 

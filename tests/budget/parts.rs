@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::engine::{Answer, Effect, Engine, Input, Msg, Ran, Request};
 use statekeeper::protocol::growing;
-use statekeeper::protocol::shard::{Answer, Effect, Input, Msg, Ran, Request, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 use statekeeper::protocol::view::View;
 
@@ -20,7 +20,7 @@ const PENDING_MAX: usize = 100_000;
 /// Two parts, and the messages between them.
 struct Pair {
     ids: [NodeId; 2],
-    parts: [Shard; 2],
+    parts: [Engine; 2],
     flying: VecDeque<(usize, Vec<u8>)>,
     effects: Vec<Effect>,
     points: u64,
@@ -41,7 +41,7 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
         terms: Default::default(),
         later: Default::default(),
     };
-    let part = |id: &NodeId| Shard::new(id.clone(), view.clone(), 1, PENDING_MAX, 0);
+    let part = |id: &NodeId| Engine::new(id.clone(), view.clone(), 1, PENDING_MAX, 0);
     let mut pair = Pair {
         parts: ids.each_ref().map(part),
         ids,

@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::delta::{Delta, Piece};
+use statekeeper::protocol::engine::{Answer, Located, Msg, Page, Patch, Report, Request};
 use statekeeper::protocol::growing;
-use statekeeper::protocol::shard::{Answer, Located, Msg, Page, Patch, Report, Request};
 use statekeeper::protocol::types::{Epoch, Key, Kind, NodeId, RequestId};
 
 use crate::support::dice::Dice;

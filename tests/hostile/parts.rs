@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::shard::{Answer, Effect, Input, Msg, Progress, Ran, Request, Shard};
+use statekeeper::protocol::engine::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Request};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, RequestId};
 use statekeeper::protocol::view::View;
 
@@ -42,10 +42,10 @@ pub(crate) struct Attack {
 
 struct Node {
     id: NodeId,
-    shard: Shard,
+    engine: Engine,
     leased: bool,
-    /// What the actors were given, oldest first; none while an actor is down.
-    actors: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
+    /// What the servers were given, oldest first; none while a server is down.
+    servers: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
     /// Requests without an answer.
     open: BTreeMap<u64, Key>,
 }
@@ -73,8 +73,8 @@ fn member(id: &NodeId) -> Member {
     Member::new(id.clone(), "h:1")
 }
 
-fn part(me: &NodeId, view: View) -> Shard {
-    Shard::new(me.clone(), view, 1, PENDING_MAX, me.incarnation as u16).with_bytes_max(BYTES_MAX)
+fn part(me: &NodeId, view: View) -> Engine {
+    Engine::new(me.clone(), view, 1, PENDING_MAX, me.incarnation as u16).with_bytes_max(BYTES_MAX)
 }
 
 impl World {
@@ -89,9 +89,9 @@ impl World {
         };
         let node = |n: usize| Node {
             id: id(n, 1),
-            shard: part(&id(n, 1), first.clone()),
+            engine: part(&id(n, 1), first.clone()),
             leased: true,
-            actors: BTreeMap::new(),
+            servers: BTreeMap::new(),
             open: BTreeMap::new(),
         };
         Self {
@@ -127,7 +127,7 @@ impl World {
             89..91 => self.crash(n),
             91 => {
                 let key = self.key();
-                if let Some(gen_) = self.nodes[n].shard.owns(&key) {
+                if let Some(gen_) = self.nodes[n].engine.owns(&key) {
                     self.step(n, Input::Rest { key, gen_ });
                 }
             }
@@ -154,7 +154,7 @@ impl World {
         nodes.extend([id(0, 9), id(7, 1), heard.from.clone()]);
         let msg = mutate::message(&mut self.dice, &heard.msg, &self.keys, &nodes)?;
         let to = self.dice.between(0, 3) as usize;
-        let now = self.nodes[to].shard.epoch().0;
+        let now = self.nodes[to].engine.epoch().0;
         let epoch = match self.dice.between(0, 4) {
             0 => mutate::number(&mut self.dice, now),
             1 => heard.epoch.0,
@@ -244,10 +244,10 @@ impl World {
         }
     }
 
-    /// An actor handles its oldest request.
+    /// A server handles its oldest request.
     fn run(&mut self, n: usize) {
         let busy: Vec<Key> = self.nodes[n]
-            .actors
+            .servers
             .iter()
             .filter(|(_, (_, given))| !given.is_empty())
             .map(|(key, _)| key.clone())
@@ -255,7 +255,7 @@ impl World {
         let Some(key) = self.dice.pick(&busy) else {
             return;
         };
-        let (gen_, given) = self.nodes[n].actors.get_mut(&key).expect("it is there");
+        let (gen_, given) = self.nodes[n].servers.get_mut(&key).expect("it is there");
         let gen_ = *gen_;
         given.pop_front();
         let ran = match self.dice.between(0, 10) {
@@ -273,11 +273,11 @@ impl World {
     }
 
     fn crash(&mut self, n: usize) {
-        let up: Vec<Key> = self.nodes[n].actors.keys().cloned().collect();
+        let up: Vec<Key> = self.nodes[n].servers.keys().cloned().collect();
         let Some(key) = self.dice.pick(&up) else {
             return;
         };
-        let Some((gen_, _)) = self.nodes[n].actors.remove(&key) else {
+        let Some((gen_, _)) = self.nodes[n].servers.remove(&key) else {
             return;
         };
         let again = self.dice.percent(50);
@@ -311,10 +311,10 @@ impl World {
                 let me = id(n, lost.incarnation + 1);
                 let alone = View::alone(ClusterId(1_000 + lost.incarnation), member(&me));
                 let node = Node {
-                    shard: part(&me, alone),
+                    engine: part(&me, alone),
                     id: me,
                     leased: true,
-                    actors: BTreeMap::new(),
+                    servers: BTreeMap::new(),
                     open: BTreeMap::new(),
                 };
                 self.nodes[n] = node;
@@ -328,7 +328,7 @@ impl World {
         self.nodes
             .iter()
             .filter(|node| self.view.contains(&node.id))
-            .all(|node| node.shard.epoch() == self.view.epoch && node.shard.is_complete())
+            .all(|node| node.engine.epoch() == self.view.epoch && node.engine.is_complete())
     }
 
     fn install(&mut self, n: usize) {
@@ -340,8 +340,8 @@ impl World {
         let shown = input.clone();
         let mut out = Vec::new();
         let leased = self.nodes[n].leased;
-        self.nodes[n].shard.handle(leased, input, &mut out);
-        if let Err(wrong) = self.nodes[n].shard.audit() {
+        self.nodes[n].engine.handle(leased, input, &mut out);
+        if let Err(wrong) = self.nodes[n].engine.audit() {
             panic!("wrong: {wrong}, after {shown:?}");
         }
         assert!(
@@ -356,20 +356,20 @@ impl World {
 
     fn effect(&mut self, n: usize, effect: Effect) {
         let node = &mut self.nodes[n];
-        let epoch = node.shard.epoch();
+        let epoch = node.engine.epoch();
         let msg = match effect {
             Effect::Send { to, msg } => (to, Some(msg)),
             Effect::Copy { to, key, .. } => {
-                let copied = node.shard.copy_of(&key, &to);
+                let copied = node.engine.copy_of(&key, &to);
                 let msg = copied.map(|copied| copied.to_msg(key.clone()));
                 (to, msg)
             }
             Effect::Start { key, gen_, .. } => {
-                node.actors.insert(key, (gen_, VecDeque::new()));
+                node.servers.insert(key, (gen_, VecDeque::new()));
                 return;
             }
             Effect::Run { key, gen_, request } => {
-                if let Some((of, given)) = node.actors.get_mut(&key)
+                if let Some((of, given)) = node.servers.get_mut(&key)
                     && *of == gen_
                 {
                     given.push_back(request);
@@ -377,7 +377,7 @@ impl World {
                 return;
             }
             Effect::Stop { key, .. } => {
-                node.actors.remove(&key);
+                node.servers.remove(&key);
                 return;
             }
             Effect::Answer { token, answer } => {
@@ -445,7 +445,7 @@ impl World {
                 self.install(n);
                 self.step(n, Input::Tick);
                 while self.nodes[n]
-                    .actors
+                    .servers
                     .values()
                     .any(|(_, given)| !given.is_empty())
                 {
@@ -464,7 +464,7 @@ impl World {
     /// Nobody waits for anything: nothing is held for anybody.
     pub(crate) fn is_released(&self) -> Result<(), String> {
         for node in &self.nodes {
-            let held = node.shard.held_bytes();
+            let held = node.engine.held_bytes();
             if held > 0 || !node.open.is_empty() {
                 return Err(format!("{held} bytes for {:?}", node.open));
             }

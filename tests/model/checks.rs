@@ -1,6 +1,6 @@
 //! The invariants of the protocol as properties of the model, and the liveness closure.
 
-use statekeeper::protocol::shard::Input;
+use statekeeper::protocol::engine::Input;
 use stateright::{Model, Property};
 
 use super::net::*;
@@ -50,7 +50,7 @@ fn is_authority_whole(cfg: &Cfg, w: &World) -> bool {
     else {
         return true;
     };
-    if acked == 0 || home.epoch() != w.last || !home.shard.has_authority(&KEY) {
+    if acked == 0 || home.epoch() != w.last || !home.engine.has_authority(&KEY) {
         return true;
     }
     if let Some((_, val)) = home.own() {
@@ -242,7 +242,7 @@ impl Model for Cfg {
         // That takes two views.
         if self.deletes && (self.leaves > 0 || self.joins + self.evicts > 1) {
             checks.push(Property::<Self>::sometimes(
-                "nothing is left of a deleted actor",
+                "nothing is left of a deleted server",
                 |_, w| {
                     let is_empty = |(_, node): (u8, &Node)| {
                         node.epoch() == w.last && node.own().is_none() && node.rec().is_none()
@@ -253,10 +253,10 @@ impl Model for Cfg {
         }
         if self.rests > 0 && self.clients * self.ops + self.retries > 1 {
             checks.push(Property::<Self>::sometimes(
-                "an actor at rest wakes on another node in the same epoch",
+                "a server at rest wakes on another node in the same epoch",
                 |cfg: &Cfg, w| {
                     let woken = |(_, node): (u8, &Node)| {
-                        node.own().is_some() && node.shard.rests() == 0 && w.acked != 0
+                        node.own().is_some() && node.engine.rests() == 0 && w.acked != 0
                     };
                     w.last == 1 && w.rests < cfg.rests && w.living().any(woken)
                 },

@@ -41,7 +41,7 @@ impl Cfg {
             if w.crashes > 0 && has(view.members, n) && self.may_lose(w, n).is_some() {
                 acts.push(Action::Crash(n));
             }
-            if epoch > 0 && has(w.views[usize::from(epoch)].leaving, n) && node.shard.is_complete()
+            if epoch > 0 && has(w.views[usize::from(epoch)].leaving, n) && node.engine.is_complete()
             {
                 acts.push(Action::Exit(n));
             }
@@ -224,10 +224,10 @@ impl Cfg {
 fn complete_matters(w: &World, n: u8, backups: u32) -> bool {
     let Some(node) = w.node(n) else { return false };
     let view = w.views[usize::from(node.epoch())];
-    view.home() == Some(n) && !node.shard.has_authority(&KEY)
+    view.home() == Some(n) && !node.engine.has_authority(&KEY)
         || !has(view.top(backups), n) && node.rec().is_some()
         || has(view.leaving, n)
-        || node.shard.has_blanks()
-        || node.shard.has_suspects()
+        || node.engine.has_blanks()
+        || node.engine.has_suspects()
         || w.rests > 0 && node.own().is_some()
 }

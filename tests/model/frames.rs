@@ -6,9 +6,8 @@
 use std::convert::Infallible;
 use std::mem::take;
 
-use statekeeper::protocol::shard::{
-    Copied, Copies, Effect, FRAME_BYTES, FrameWriter, Head, Msg, Out, Read, Shard, Taken,
-};
+use statekeeper::protocol::engine::{Copied, Effect, Engine, Msg};
+use statekeeper::protocol::part::{Copies, FRAME_BYTES, FrameWriter, Head, Out, Read, Taken};
 use statekeeper::protocol::types::{Epoch, Key};
 
 use super::net::*;
@@ -119,18 +118,18 @@ impl Node {
             data,
         });
         let read = copied.map(|copied| Ok::<_, Infallible>(Read::Copy(KEY.borrowed(), copied)));
-        self.feed(|shard, out| {
-            let Ok(()) = shard.take_in(leased, &id(from), head, read, out);
+        self.feed(|engine, out| {
+            let Ok(()) = engine.take_in(leased, &id(from), head, read, out);
         })
     }
 
     /// Runs the part with its outboxes. Returns the effects, but for the copies: these are in the outboxes.
-    pub(super) fn feed(&mut self, feed: impl FnOnce(&mut Shard, &mut Out)) -> Vec<Effect> {
+    pub(super) fn feed(&mut self, feed: impl FnOnce(&mut Engine, &mut Out)) -> Vec<Effect> {
         let mut out = Out {
             exchange: take(&mut self.exchange),
             ..Out::default()
         };
-        feed(&mut self.shard, &mut out);
+        feed(&mut self.engine, &mut out);
         self.exchange = out.exchange;
         let answers = out.answers.into_iter();
         let answers = answers.map(|(token, answer)| Effect::Answer { token, answer });
@@ -141,7 +140,7 @@ impl Node {
     fn frame(&mut self, to: u8) -> Option<Frame> {
         let mut page = Page::default();
         let outbox = self.exchange.outbox(&id(to));
-        let head = outbox.fill(&id(to), &self.shard, true, &mut page)?;
+        let head = outbox.fill(&id(to), &self.engine, true, &mut page)?;
         Some(Frame {
             number: head.number as u8,
             taken: head.taken.as_ref().map(Receipt::of),

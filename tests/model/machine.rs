@@ -1,9 +1,9 @@
-//! The driver of the machines: it feeds them, plays their actors, and carries out their effects.
+//! The driver of the machines: it feeds them, plays their servers, and carries out their effects.
 
 use std::collections::VecDeque;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::shard::{Answer, Effect, Input, Msg, Progress, Ran};
+use statekeeper::protocol::engine::{Answer, Effect, Input, Msg, Progress, Ran};
 use statekeeper::protocol::types::Epoch;
 
 use super::net::*;
@@ -12,7 +12,7 @@ use super::world::*;
 impl Cfg {
     /// A client asks a node.
     pub fn ask(&self, w: &mut World, node: u8, op: u8, again: bool, hint: Option<u8>) {
-        let owned = w.node(node).and_then(|node| node.shard.owns(&KEY));
+        let owned = w.node(node).and_then(|node| node.engine.owns(&KEY));
         let Some(gen_) = owned.filter(|_| self.direct) else {
             return self.step(w, node, asked(op, again, hint));
         };
@@ -22,7 +22,7 @@ impl Cfg {
             has_id: true,
             direct: true,
         };
-        if self.slow_actor {
+        if self.slow_server {
             w.change(node, |node| node.running.push_back(given));
         } else {
             self.play(w, node, Event::Run(given));
@@ -42,7 +42,7 @@ impl Cfg {
         });
     }
 
-    /// Nobody asks the actor of a node for a while.
+    /// Nobody asks the server of a node for a while.
     pub fn rest(&self, w: &mut World, n: u8) {
         let Some((at, _)) = w.node(n).and_then(Node::own) else {
             return;
@@ -98,7 +98,7 @@ impl Cfg {
         let (own, rec, authority, at_epoch) = (
             node.own(),
             node.rec(),
-            node.shard.has_authority(&KEY),
+            node.engine.has_authority(&KEY),
             node.epoch(),
         );
         if let Content::Hold { at, val } = p.content
@@ -129,7 +129,7 @@ impl Cfg {
     pub fn may_complete(&self, w: &World, n: u8) -> bool {
         w.node(n).is_some_and(|node| {
             let epoch = usize::from(node.epoch());
-            epoch > 0 && !node.shard.is_complete() && w.views[epoch].members & !w.done[epoch] == 0
+            epoch > 0 && !node.engine.is_complete() && w.views[epoch].members & !w.done[epoch] == 0
         })
     }
 
@@ -142,7 +142,7 @@ impl Cfg {
     pub(super) fn hear_done(&self, w: &mut World, n: u8, members: Set) {
         for from in iter(members) {
             let Some(node) = w.node(n) else { return };
-            let epoch = node.shard.epoch();
+            let epoch = node.engine.epoch();
             let clean = has(w.clean[usize::from(node.epoch())], from);
             self.step(
                 w,
@@ -156,7 +156,7 @@ impl Cfg {
         }
     }
 
-    /// The actor of a node handles a request, when it gets to it.
+    /// The server of a node handles a request, when it gets to it.
     pub fn run_oldest(&self, w: &mut World, n: u8) {
         let mut oldest = None;
         w.change(n, |node| oldest = node.running.pop_front());
@@ -190,8 +190,8 @@ impl Cfg {
                         }
                     );
                     w.change(n, |node| match self.framed {
-                        true => out = node.feed(|shard, out| shard.handle(leased, input, out)),
-                        false => node.shard.handle(leased, input, &mut out),
+                        true => out = node.feed(|engine, out| engine.handle(leased, input, out)),
+                        false => node.engine.handle(leased, input, &mut out),
                     });
                 }
                 for effect in out {
@@ -223,7 +223,7 @@ impl Cfg {
             has_id,
             direct,
         } = given;
-        // The actor's state is what it handed over last, which is the part's.
+        // The server's state is what it handed over last, which is the part's.
         let own = node.own().filter(|(at, _)| u64::from(at.gen_) == gen_);
         let Some((_, mut val)) = own else {
             return direct.then(|| asked(op, false, None));
@@ -243,7 +243,7 @@ impl Cfg {
         if !known {
             val.add(op);
         }
-        if direct && known && self.is_leased(w, n) && node.shard.settled_at(&KEY).is_some() {
+        if direct && known && self.is_leased(w, n) && node.engine.settled_at(&KEY).is_some() {
             self.acknowledge(w, n, op, val);
             return None;
         }
@@ -351,7 +351,7 @@ impl Cfg {
                     has_id: request.id.is_some(),
                     direct: false,
                 };
-                if self.slow_actor {
+                if self.slow_server {
                     w.change(n, |node| node.running.push_back(given));
                 } else {
                     events.push_back((n, Event::Run(given)));
@@ -386,7 +386,7 @@ impl Cfg {
         }
         let Some(node) = w.node(from) else { return };
         let epoch = node.epoch();
-        let copied = node.shard.copy_of(&KEY, &id(to));
+        let copied = node.engine.copy_of(&KEY, &id(to));
         if let Some(content) = copied.and_then(|c| Content::of(&c.to_msg(KEY.clone()))) {
             w.send(Packet {
                 epoch,

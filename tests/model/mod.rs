@@ -1,10 +1,10 @@
-//! The data protocol, model-checked as it runs: the nodes are real `Shard` machines, everything around them is
+//! The data protocol, model-checked as it runs: the nodes are real `Engine` machines, everything around them is
 //! abstract.
 //!
 //! ```text
 //!   view service ──Install──▶ ┌────────────┐ ──Send, Put──▶ net: a set of messages, each
-//!   clients ──────Request───▶ │ Shard × 5  │ ◀──Message─── delivered never, late, often,
-//!   actor ◀───────Run, Ran──▶ └────────────┘               in any order
+//!   clients ──────Request───▶ │ Engine × 5  │ ◀──Message─── delivered never, late, often,
+//!   server ◀───────Run, Ran──▶ └────────────┘               in any order
 //! ```
 //!
 //! [`net`] holds the vocabulary, [`world`] the state, [`choices`] what can happen, [`machine`] the driver, [`frames`]

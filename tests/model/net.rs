@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::engine::{Answer, Msg, Report, Request};
 use statekeeper::protocol::placement::Placement;
-use statekeeper::protocol::shard::{Answer, Msg, Report, Request};
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{
     ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId, Terms,
@@ -136,13 +136,13 @@ impl Membership {
     }
 }
 
-/// The operation that deletes the actor.
+/// The operation that deletes the server.
 pub const DELETE: u8 = 6;
 
-/// Set in the state of a deleted actor, until it is asked again.
+/// Set in the state of a deleted server, until it is asked again.
 const GONE: u16 = 1 << 10;
 
-/// The actor's state: how often each operation was applied, two bits each. A deleted one remembers them as well, as requests.
+/// The server's state: how often each operation was applied, two bits each. A deleted one remembers them as well, as requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord, Default)]
 pub struct Val(pub u16);
 
@@ -171,7 +171,7 @@ impl Val {
         }
     }
 
-    /// Whether the actor was never asked, or deleted and not asked since.
+    /// Whether the server was never asked, or deleted and not asked since.
     pub fn is_blank(self) -> bool {
         self == Self::default() || self.0 & GONE != 0
     }
@@ -199,7 +199,7 @@ impl Val {
         Blob::from(&ENCODED[at..at + 3])
     }
 
-    /// The inverse of [`Val::encode`]; a new actor's state is empty.
+    /// The inverse of [`Val::encode`]; a new server's state is empty.
     pub fn decode(data: &[u8]) -> Self {
         match *data {
             [] => Self(0),
@@ -233,7 +233,7 @@ pub fn op_of(request: &Request) -> u8 {
     }
 }
 
-/// What the actor answers: which operation, and the state that it left.
+/// What the server answers: which operation, and the state that it left.
 pub fn encode_reply(op: u8, val: Val) -> Blob {
     let [low, high] = val.0.to_le_bytes();
     Blob::from(&[op, low, high])

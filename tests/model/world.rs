@@ -2,12 +2,12 @@
 //!
 //! Reductions, each of which leaves out only what another path of the model has too:
 //! - the last missing `Done` is the one that matters, so one action delivers all of them ([`Action::Complete`]);
-//! - a `HoldAck` arrives at once where no actor goes to rest: its delay could only delay the receiver's own `Done`, which
+//! - a `HoldAck` arrives at once where no server goes to rest: its delay could only delay the receiver's own `Done`, which
 //!   may be late by itself;
 //! - in large configurations, a report arrives at once: what it says holds until the next view, or until the home knows
 //!   everything by the barrier (`slow_reports` drops that);
 //! - a forwarded request and its answer arrive at once if the receiver is in the same epoch, else when it gets there;
-//! - where actors go to rest, an `OwnerIs` arrives once for each time that it is sent: each may send a request one node
+//! - where servers go to rest, an `OwnerIs` arrives once for each time that it is sent: each may send a request one node
 //!   further, and if it came for ever, the request would go in circles for ever;
 //! - messages that can never again have an effect are dropped, so that equal futures are one state.
 
@@ -17,7 +17,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::shard::{Exchange, Input, Shard};
+use statekeeper::protocol::engine::{Engine, Input};
+use statekeeper::protocol::part::Exchange;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 use statekeeper::protocol::view::View;
 
@@ -47,9 +48,9 @@ pub struct Cfg {
     pub evicts: u8,
     pub joins: u8,
     pub leaves: u8,
-    /// How often an idle actor goes to rest.
+    /// How often an idle server goes to rest.
     pub rests: u8,
-    /// The last operation of the only client deletes the actor.
+    /// The last operation of the only client deletes the server.
     pub deletes: bool,
     /// The first operation of the first client ends the node that handles it. Only dead nodes are evicted.
     pub deadly: bool,
@@ -59,9 +60,9 @@ pub struct Cfg {
     pub reads: bool,
     /// A node stops answering clients before a view without it is decided.
     pub lease: bool,
-    /// The actor takes its time, so that several requests and versions are under way.
-    pub slow_actor: bool,
-    /// Clients give the actor of their node its requests past the part, as long as there is one.
+    /// The server takes its time, so that several requests and versions are under way.
+    pub slow_server: bool,
+    /// Clients give the server of their node its requests past the part, as long as there is one.
     pub direct: bool,
     /// A Put leaves when the connection has room, with the state of then.
     pub slow_puts: bool,
@@ -102,7 +103,7 @@ impl Cfg {
         constrained: true,
         reads: false,
         lease: false,
-        slow_actor: false,
+        slow_server: false,
         direct: false,
         slow_puts: false,
         framed: false,
@@ -125,7 +126,7 @@ impl Cfg {
     }
 
     /// Whether a state has all of these operations, as far as it has to: what was before a deletion is gone with it, all of it,
-    /// once nothing is left of the deleted actor.
+    /// once nothing is left of the deleted server.
     pub fn has_all(&self, w: &World, val: Val, ops: Set) -> bool {
         if self.is_anew(w, val) {
             let before = w.must[usize::from(DELETE)] | bit(DELETE);
@@ -134,14 +135,14 @@ impl Cfg {
         val.contains(ops)
     }
 
-    /// Whether that may be the state of an actor that began after the deletion.
+    /// Whether that may be the state of a server that began after the deletion.
     pub fn is_anew(&self, w: &World, val: Val) -> bool {
         let is_sent = has(w.acked, DELETE) || w.sent[0] && w.current[0] == self.ops - 1;
         self.deletes && is_sent && val.operations() & w.must[usize::from(DELETE)] == 0
     }
 }
 
-/// A request that the actor of one generation was given, with its id or without.
+/// A request that the server of one generation was given, with its id or without.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Given {
     pub gen_: u64,
@@ -154,8 +155,8 @@ pub struct Given {
 /// A living node: the real machine, and what its driver has in hand.
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub shard: Shard,
-    /// Requests that the actor was given.
+    pub engine: Engine,
+    /// Requests that the server was given.
     pub running: VecDeque<Given>,
     /// Keepers that get the current state when the connection has room.
     pub due: Set,
@@ -167,9 +168,9 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(shard: Shard) -> Arc<Self> {
+    fn new(engine: Engine) -> Arc<Self> {
         let mut node = Self {
-            shard,
+            engine,
             running: VecDeque::new(),
             due: 0,
             exchange: Exchange::default(),
@@ -182,13 +183,13 @@ impl Node {
 
     /// Computes the identity of the node's state.
     pub(super) fn seal(&mut self) {
-        self.shard.forget_history(&KEY);
+        self.engine.forget_history(&KEY);
         self.due = self.due_now();
         let mut hasher = DefaultHasher::new();
         let mut outboxes: Vec<_> = self.exchange.outboxes().collect();
         outboxes.sort_by_key(|(peer, _)| *peer);
         outboxes.hash(&mut hasher);
-        self.shard.hash(&mut hasher);
+        self.engine.hash(&mut hasher);
         self.running.hash(&mut hasher);
         self.due.hash(&mut hasher);
         self.hash = hasher.finish();
@@ -204,8 +205,8 @@ impl Node {
 
     /// The installed epoch of the main line; 0 for a joiner that was not admitted yet.
     pub fn epoch(&self) -> u8 {
-        if self.shard.view().cluster == MAIN {
-            self.shard.epoch().0 as u8
+        if self.engine.view().cluster == MAIN {
+            self.engine.epoch().0 as u8
         } else {
             0
         }
@@ -213,20 +214,20 @@ impl Node {
 
     /// Version and state, if this node owns the key.
     pub fn own(&self) -> Option<(Version, Val)> {
-        self.shard
+        self.engine
             .owned_state(&KEY)
             .map(|(gen_, ver, data)| (Version::of(gen_, ver), Val::decode(data)))
     }
 
-    /// Whether its actor can go to rest.
+    /// Whether its server can go to rest.
     pub fn may_rest(&self) -> bool {
-        let gen_ = self.shard.owns(&KEY);
-        gen_.is_some_and(|gen_| self.shard.may_rest(&KEY, gen_))
+        let gen_ = self.engine.owns(&KEY);
+        gen_.is_some_and(|gen_| self.engine.may_rest(&KEY, gen_))
     }
 
     /// Version, state and owner, if this node keeps a record; and whether it is confirmed.
     pub fn rec(&self) -> Option<(Version, Val, Option<u8>, bool)> {
-        self.shard
+        self.engine
             .record(&KEY)
             .map(|(gen_, ver, data, owner, confirmed)| {
                 (
@@ -255,7 +256,7 @@ impl Hash for Node {
 
 /// What was seen to be wrong; a state with a flag is a counterexample.
 pub mod flags {
-    /// I1: two nodes answered writes in one epoch, and neither had put the actor to rest before.
+    /// I1: two nodes answered writes in one epoch, and neither had put the server to rest before.
     pub const TWO_ACKERS: u8 = 1;
     /// I1': two nodes own the key in one epoch at one time.
     pub const TWO_OWNERS: u8 = 2;
@@ -296,7 +297,7 @@ pub struct World {
     /// How many nodes the deadly operation has ended.
     pub deaths: u8,
     pub acked: Set,
-    /// By epoch: who answers writes, until the actor goes to rest there.
+    /// By epoch: who answers writes, until the server goes to rest there.
     pub acker: [Option<u8>; EPOCHS],
     /// Lost since the last complete sync.
     pub lost: Set,
@@ -327,7 +328,7 @@ pub enum Action {
     Deliver(Packet),
     /// Every missing `Done` of its epoch arrives at the node.
     Complete(u8),
-    /// The actor handles the oldest request that it was given.
+    /// The server handles the oldest request that it was given.
     Run(u8),
     /// The connection has room for the state.
     PutNow {
@@ -349,7 +350,7 @@ pub enum Action {
     Replace(u8, u8),
     Leave(u8),
     Exit(u8),
-    /// The actor goes to rest.
+    /// The server goes to rest.
     Rest(u8),
 }
 
@@ -375,9 +376,9 @@ impl Cfg {
             } else {
                 View::alone(ClusterId(100 + u64::from(n)), member.clone())
             };
-            let mut shard = Shard::new(member.id, view, self.backups as usize, 100, u16::from(n));
-            shard.plant(self.planted);
-            Node::new(shard)
+            let mut engine = Engine::new(member.id, view, self.backups as usize, 100, u16::from(n));
+            engine.plant(self.planted);
+            Node::new(engine)
         };
         World {
             views,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::shard::{Answer, Input, Page, Request};
+use statekeeper::protocol::engine::{Answer, Input, Page, Request};
 use statekeeper::protocol::types::{Kind, RequestId};
 
 use super::cluster::{Cluster, Event};
@@ -71,7 +71,7 @@ pub struct Clients {
     /// The tries that wait for an answer.
     tries: BTreeMap<u64, Try>,
     begun: BTreeMap<usize, usize>,
-    /// The operations on which an actor has failed.
+    /// The operations on which a server has failed.
     pub failed: BTreeSet<OpId>,
     next_op: OpId,
     next_token: u64,
@@ -210,7 +210,7 @@ impl Cluster {
         self.go_on(client, true);
     }
 
-    /// The actor has failed: the operation is not carried out, nor will any try of it be.
+    /// The server has failed: the operation is not carried out, nor will any try of it be.
     fn failed(&mut self, client: usize, counted: &Counted) {
         self.count("failures");
         self.books.failed(counted);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::engine::Input;
 use statekeeper::protocol::members::{self, Memory, OnPossibleLoss, Status};
-use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::{Epoch, Key, Member, NodeId, NodeName};
 use statekeeper::protocol::view::View;
 
@@ -20,7 +20,7 @@ use crate::support::dice::Dice;
 /// Without a lease for that long, a node gives back what waits.
 const SUSPENDED_AFTER: u64 = 1_000;
 
-/// In how many percent of the ticks an idle actor goes to rest, by the run.
+/// In how many percent of the ticks an idle server goes to rest, by the run.
 const RESTS: [u64; 4] = [0, 1, 5, 30];
 
 /// What happens.
@@ -54,7 +54,7 @@ pub enum Event {
         process: u64,
         item: ToMembers,
     },
-    /// The actor gets to its oldest request.
+    /// The server gets to its oldest request.
     Run {
         process: u64,
         part: usize,
@@ -317,7 +317,7 @@ impl Cluster {
                 part,
                 key,
                 instance,
-            } => self.run_actor(process, part, key, instance),
+            } => self.run_server(process, part, key, instance),
             Event::Restart {
                 process,
                 part,

@@ -7,7 +7,7 @@ use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName};
 use super::cluster::{Cluster, Event, ToPart};
 use super::network::{End, LinkId, Payload, Place};
 use super::process::{EARLY_MAX, Process};
-use statekeeper::protocol::shard::Input;
+use statekeeper::protocol::engine::Input;
 
 /// How often a node's membership looks at its clock, and its parts at what is unanswered, in milliseconds.
 pub const MEMBERS_TICK: u64 = 50;

@@ -6,7 +6,7 @@ use statekeeper::protocol::types::NodeId;
 use super::cluster::{Cluster, Event, ToMembers, ToPart};
 use super::network::{Payload, Place};
 use super::process::{ALL, Barrier, Leaving, Process};
-use statekeeper::protocol::shard::Input;
+use statekeeper::protocol::engine::Input;
 
 fn place_of(addr: &str) -> Place {
     let place = addr.rsplit(':').next().and_then(|place| place.parse().ok());

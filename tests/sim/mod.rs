@@ -1,9 +1,9 @@
-//! Whole clusters in one process and in virtual time: the real `Members` and `Shard` machines, with a driver,
+//! Whole clusters in one process and in virtual time: the real `Members` and `Engine` machines, with a driver,
 //! a network, clients and an adversary around them that derive everything from one number.
 //!
 //! ```text
 //!   faults ──crash, cut, pause, leave──▶ ┌──────────── process ────────────┐
-//!   clients ──requests───────────────▶   │ Members ⇄ 4 × Shard ⇄ actors    │ ⇄ network ⇄ other processes
+//!   clients ──requests───────────────▶   │ Members ⇄ 4 × Engine ⇄ servers    │ ⇄ network ⇄ other processes
 //!   invariants ◀──answers, views─────    └─────────────────────────────────┘
 //! ```
 //!

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use statekeeper::protocol::engine::{Copied, Msg};
 use statekeeper::protocol::members;
-use statekeeper::protocol::shard::{Copied, FRAME_BYTES, FrameWriter, Head, Msg, Read};
+use statekeeper::protocol::part::{FRAME_BYTES, FrameWriter, Head, Read};
 use statekeeper::protocol::types::{ClusterId, Key, NodeId};
 
 use crate::support::dice::Dice;

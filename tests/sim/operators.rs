@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
+use statekeeper::protocol::engine::Input;
 use statekeeper::protocol::members;
-use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::{ClusterId, NodeId, NodeName};
 
 use super::clients::Try;

@@ -1,18 +1,17 @@
-//! The driver of a node's parts, and of the actors in them.
+//! The driver of a node's parts, and of the servers in them.
 
 use std::collections::BTreeMap;
 
+use statekeeper::protocol::engine::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Request};
 use statekeeper::protocol::members;
-use statekeeper::protocol::shard::{
-    Answer, Effect, Head, Input, Msg, Out, Progress, Ran, Request, Shard,
-};
+use statekeeper::protocol::part::{Head, Out};
 use statekeeper::protocol::snapshot::is_blank;
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
 
 use super::cluster::{Cluster, Event, ToMembers, ToPart};
 use super::invariants::Copies;
 use super::network::{End, Page, Payload};
-use super::process::{Actor, Counted, Done, Leaving, Process, Sort, decode, key};
+use super::process::{Counted, Done, Leaving, Process, Server, Sort, decode, key};
 use super::trace;
 
 impl Cluster {
@@ -76,12 +75,12 @@ impl Cluster {
                 self.note_owners(p, part);
             }
             ToPart::Dissolve { me, view } => {
-                let actors = std::mem::take(&mut process.actors);
-                let (gone, rest) = actors.into_iter().partition(|((of, _), _)| *of == part);
-                process.actors = rest;
-                let gone: BTreeMap<(usize, Key), Actor> = gone;
-                for ((_, key), actor) in gone {
-                    self.hand_back(p, part, &key, actor);
+                let servers = std::mem::take(&mut process.servers);
+                let (gone, rest) = servers.into_iter().partition(|((of, _), _)| *of == part);
+                process.servers = rest;
+                let gone: BTreeMap<(usize, Key), Server> = gone;
+                for ((_, key), server) in gone {
+                    self.hand_back(p, part, &key, server);
                 }
                 let Some(process) = self.processes.get_mut(&p) else {
                     return;
@@ -125,8 +124,8 @@ impl Cluster {
             trace.push(format!("{:>7} {}/{part} <= {line}", self.now, process.id()));
         }
         let heals = matches!(input, Input::Install(_) | Input::Heal);
-        self.step(p, part, &[], |shard, leased, out| {
-            shard.handle(leased, input, out);
+        self.step(p, part, &[], |engine, leased, out| {
+            engine.handle(leased, input, out);
         });
         let is_healing = |process: &Process| process.parts[part].is_healing();
         if heals && self.processes.get(&p).is_some_and(is_healing) {
@@ -159,8 +158,8 @@ impl Cluster {
             _ => None,
         });
         let relayed: Vec<Answer> = relayed.collect();
-        self.step(p, part, &relayed, |shard, leased, out| {
-            let read = shard.take_in(leased, from, head, page.read(), out);
+        self.step(p, part, &relayed, |engine, leased, out| {
+            let read = engine.take_in(leased, from, head, page.read(), out);
             read.expect("every message can be read");
         });
     }
@@ -170,7 +169,7 @@ impl Cluster {
         p: u64,
         part: usize,
         relayed: &[Answer],
-        step: impl FnOnce(&mut Shard, bool, &mut Out),
+        step: impl FnOnce(&mut Engine, bool, &mut Out),
     ) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -213,7 +212,7 @@ impl Cluster {
             && part.wants_view()
         {
             let item = ToMembers::Renew(part.epoch());
-            self.count("views wanted for deleted actors");
+            self.count("views wanted for deleted servers");
             self.pass(p, Event::ToMembers { process: p, item });
         }
     }
@@ -228,7 +227,7 @@ impl Cluster {
                     .outbox(&to)
                     .push(msg.clone(), usize::MAX);
                 if matches!(msg, Msg::Erase { .. }) {
-                    self.count("deleted actors forgotten");
+                    self.count("deleted servers forgotten");
                 }
                 if let Msg::Reply { answer, .. } = &msg
                     && !relayed.contains(answer)
@@ -244,8 +243,8 @@ impl Cluster {
                 let ver = process.parts[part]
                     .owned_state(&key)
                     .map_or(0, |(_, ver, _)| ver);
-                let actor = Actor::start(gen_, process.instances, &data, ver, &self.plan);
-                let before = process.actors.insert((part, key.clone()), actor);
+                let server = Server::start(gen_, process.instances, &data, ver, &self.plan);
+                let before = process.servers.insert((part, key.clone()), server);
                 if let Some(before) = before {
                     self.hand_back(p, part, &key, before);
                 }
@@ -256,19 +255,19 @@ impl Cluster {
                 self.books.owns(view, &key, id);
             }
             Effect::Run { key, gen_, request } => {
-                let Some(actor) = process
-                    .actors
+                let Some(server) = process
+                    .servers
                     .get_mut(&(part, key.clone()))
                     .filter(|a| a.gen_ == gen_)
                 else {
                     return self
                         .books
-                        .violate("a request for an actor that was not started");
+                        .violate("a request for a server that was not started");
                 };
-                let (idle, instance) = (actor.running.is_empty(), actor.instance);
-                actor.running.push_back((None, request));
+                let (idle, instance) = (server.running.is_empty(), server.instance);
+                server.running.push_back((None, request));
                 if idle {
-                    let delay = self.dice.between(0, self.plan.actor_delay_max);
+                    let delay = self.dice.between(0, self.plan.server_delay_max);
                     self.after(
                         delay,
                         Event::Run {
@@ -283,12 +282,12 @@ impl Cluster {
             Effect::Stop { key, gen_ } => {
                 let at = (part, key);
                 if process
-                    .actors
+                    .servers
                     .get(&at)
-                    .is_some_and(|actor| actor.gen_ == gen_)
-                    && let Some(actor) = process.actors.remove(&at)
+                    .is_some_and(|server| server.gen_ == gen_)
+                    && let Some(server) = process.servers.remove(&at)
                 {
-                    self.hand_back(p, part, &at.1, actor);
+                    self.hand_back(p, part, &at.1, server);
                 }
             }
             Effect::Answer { token, answer } => {
@@ -374,17 +373,17 @@ impl Cluster {
             return;
         };
         process.sending.remove(&part);
-        let (shard, mut frames) = (&process.parts[part], Vec::new());
+        let (engine, mut frames) = (&process.parts[part], Vec::new());
         for (peer, outbox) in process.exchanges[part].outboxes() {
             if !process.links.contains_key(peer) {
                 outbox.disconnected();
             }
             let mut messages = Page::default();
             while outbox.is_ready(true)
-                && let Some(head) = outbox.fill(peer, shard, true, &mut messages)
+                && let Some(head) = outbox.fill(peer, engine, true, &mut messages)
             {
                 let messages = std::mem::take(&mut messages);
-                let cluster = shard.view().cluster;
+                let cluster = engine.view().cluster;
                 let frame = Payload::Frame {
                     part,
                     cluster,
@@ -399,40 +398,40 @@ impl Cluster {
         }
     }
 
-    pub(super) fn run_actor(&mut self, p: u64, part: usize, key: Key, instance: u64) {
-        let ends = self.dice.percent(self.plan.actor_ends);
-        let delay = self.dice.between(0, self.plan.actor_delay_max);
+    pub(super) fn run_server(&mut self, p: u64, part: usize, key: Key, instance: u64) {
+        let ends = self.dice.percent(self.plan.server_ends);
+        let delay = self.dice.between(0, self.plan.server_delay_max);
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         let at = (part, key.clone());
-        let Some(actor) = process
-            .actors
+        let Some(server) = process
+            .servers
             .get_mut(&at)
             .filter(|a| a.instance == instance)
         else {
             return;
         };
-        let gen_ = actor.gen_;
+        let gen_ = server.gen_;
         if ends {
             self.hear_last_words(p, part, &key);
             let Some(process) = self.processes.get_mut(&p) else {
                 return;
             };
-            let ended = process.actors.remove(&at);
-            self.actor_ended(p, part, key.clone(), gen_);
+            let ended = process.servers.remove(&at);
+            self.server_ended(p, part, key.clone(), gen_);
             if let Some(ended) = ended {
                 self.hand_back(p, part, &key, ended);
             }
             return;
         }
-        let done = actor.run(&mut self.clients.failed);
+        let done = server.run(&mut self.clients.failed);
         let failed = done.as_ref().is_some_and(|done| done.failed);
         let panics = failed && Sort::of_key(&key) == Sort::Fragile;
         let mut ended = None;
         if panics {
-            ended = process.actors.remove(&at);
-        } else if !actor.running.is_empty() {
+            ended = process.servers.remove(&at);
+        } else if !server.running.is_empty() {
             self.after(
                 delay,
                 Event::Run {
@@ -459,15 +458,15 @@ impl Cluster {
             }
         }
         if panics {
-            self.actor_ended(p, part, key.clone(), gen_);
+            self.server_ended(p, part, key.clone(), gen_);
         }
         if let Some(ended) = ended {
             self.hand_back(p, part, &key, ended);
         }
     }
 
-    /// An actor handled what it had from a client: it answers what is backed up by itself.
-    #[expect(clippy::too_many_arguments, reason = "what an actor hands over")]
+    /// A server handled what it had from a client: it answers what is backed up by itself.
+    #[expect(clippy::too_many_arguments, reason = "what a server hands over")]
     fn served(
         &mut self,
         p: u64,
@@ -483,14 +482,14 @@ impl Cluster {
             return;
         };
         let may_answer = process
-            .actors
+            .servers
             .get(&at)
-            .is_some_and(|actor| process.actor_may_answer(self.now, actor));
+            .is_some_and(|server| process.server_may_answer(self.now, server));
         let is_read = matches!(ran, Ran::Done { data: None, .. });
         if let Ran::Done { reply, data: None } = &ran
             && may_answer
         {
-            self.count("reads answered by actors");
+            self.count("reads answered by servers");
             let answer = Answer::Reply(reply.clone());
             self.owner_answers(p, part, &answer);
             return self.answer_client(token, &answer);
@@ -506,18 +505,18 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let shard = &process.parts[part];
+        let engine = &process.parts[part];
         if is_read
-            && let Some(ver) = shard.settled_at(key)
-            && let Some(actor) = process.actors.get_mut(&at)
+            && let Some(ver) = engine.settled_at(key)
+            && let Some(server) = process.servers.get_mut(&at)
         {
-            actor.backed_up = Some((shard.view().cluster, shard.epoch(), ver));
+            server.backed_up = Some((engine.view().cluster, engine.epoch(), ver));
         }
     }
 
-    /// What an actor had from clients and did not handle goes to its part.
-    fn hand_back(&mut self, p: u64, part: usize, key: &Key, actor: Actor) {
-        for (token, request) in actor.running {
+    /// What a server had from clients and did not handle goes to its part.
+    fn hand_back(&mut self, p: u64, part: usize, key: &Key, server: Server) {
+        for (token, request) in server.running {
             if let Some(token) = token {
                 let key = key.clone();
                 let item = ToPart::Input(Input::Request {
@@ -539,7 +538,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a request of a client to an actor that lives there; back it comes if none does.
+    /// Gives a request of a client to a server that lives there; back it comes if none does.
     pub(super) fn give(
         &mut self,
         p: u64,
@@ -548,19 +547,19 @@ impl Cluster {
         token: u64,
         request: Request,
     ) -> Option<Request> {
-        let delay = self.dice.between(0, self.plan.actor_delay_max);
+        let delay = self.dice.between(0, self.plan.server_delay_max);
         let past_the_part = self.dice.percent(60);
-        let actor = self
+        let server = self
             .processes
             .get_mut(&p)
             .filter(|process| process.leaving == Leaving::No)
-            .and_then(|process| process.actors.get_mut(&(part, key.clone())))
+            .and_then(|process| process.servers.get_mut(&(part, key.clone())))
             .filter(|_| past_the_part);
-        let Some(actor) = actor else {
+        let Some(server) = server else {
             return Some(request);
         };
-        let (idle, instance) = (actor.running.is_empty(), actor.instance);
-        actor.running.push_back((Some(token), request));
+        let (idle, instance) = (server.running.is_empty(), server.instance);
+        server.running.push_back((Some(token), request));
         if idle {
             let (process, key) = (p, key.clone());
             self.after(
@@ -576,18 +575,18 @@ impl Cluster {
         None
     }
 
-    /// Actors that nobody asks go to rest, now or later.
+    /// Servers that nobody asks go to rest, now or later.
     pub(super) fn doze(&mut self, p: u64, part: usize) {
-        let Some(shard) = self.processes.get(&p).map(|p| &p.parts[part]) else {
+        let Some(engine) = self.processes.get(&p).map(|p| &p.parts[part]) else {
             return;
         };
         let idle = |key: Key| {
-            let (gen_, _, data) = shard.owned_state(&key)?;
+            let (gen_, _, data) = engine.owned_state(&key)?;
             let is_deleted = !data.is_empty() && is_blank(data);
-            let may_rest = shard.may_rest(&key, gen_);
+            let may_rest = engine.may_rest(&key, gen_);
             may_rest.then_some((key, gen_, is_deleted))
         };
-        let idle: Vec<_> = owned(shard).into_iter().filter_map(idle).collect();
+        let idle: Vec<_> = owned(engine).into_iter().filter_map(idle).collect();
         for (key, gen_, is_deleted) in idle {
             if is_deleted || self.plan.rests > 0 && self.naps.percent(self.plan.rests) {
                 self.count("rests");
@@ -602,13 +601,13 @@ impl Cluster {
         }
     }
 
-    /// Before an actor ends, its part hears what only the actor remembers.
+    /// Before a server ends, its part hears what only the server remembers.
     fn hear_last_words(&mut self, p: u64, part: usize, key: &Key) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let actor = process.actors.get(&(part, key.clone()));
-        let words = actor.and_then(|actor| Some((actor.gen_, actor.last_words()?)));
+        let server = process.servers.get(&(part, key.clone()));
+        let words = server.and_then(|server| Some((server.gen_, server.last_words()?)));
         if let Some((gen_, (ver, data))) = words {
             process.parts[part].remember((key, gen_), ver, data);
             self.counts
@@ -618,11 +617,11 @@ impl Cluster {
         }
     }
 
-    /// An actor is gone: its supervisor restarts it, or the next request does.
-    fn actor_ended(&mut self, p: u64, part: usize, key: Key, gen_: Epoch) {
+    /// A server is gone: its supervisor restarts it, or the next request does.
+    fn server_ended(&mut self, p: u64, part: usize, key: Key, gen_: Epoch) {
         let again = self.dice.percent(50);
-        let delay = 5 + self.dice.between(0, self.plan.actor_delay_max);
-        self.count("actors ended");
+        let delay = 5 + self.dice.between(0, self.plan.server_delay_max);
+        self.count("servers ended");
         if again {
             let restart = Event::Restart {
                 process: p,
@@ -640,33 +639,33 @@ impl Cluster {
         let Some(process) = self.processes.get(&p) else {
             return;
         };
-        let shard = &process.parts[part];
-        for key in owned(shard) {
-            self.books.owns(shard.view(), &key, &process.lives[part]);
+        let engine = &process.parts[part];
+        for key in owned(engine) {
+            self.books.owns(engine.view(), &key, &process.lives[part]);
         }
     }
 
     /// Where the copies of a key are that a process owns.
     fn copies(&self, process: &Process, part: usize, key: &Key) -> Option<Copies> {
-        let shard = &process.parts[part];
-        shard.owns(key)?;
+        let engine = &process.parts[part];
+        engine.owns(key)?;
         let has = |keeper: &NodeId| {
             let keeper = self.processes.values().find(|p| p.id() == keeper)?;
             let theirs = &keeper.parts[part];
             let version = theirs.record(key).map_or(0, |(_, version, ..)| version);
-            (theirs.view() == shard.view()).then_some(version)
+            (theirs.view() == engine.view()).then_some(version)
         };
-        let keepers = shard.acked_by(key).iter();
+        let keepers = engine.acked_by(key).iter();
         Some(Copies {
-            wanted: self.plan.backups.min(shard.view().active().count() - 1),
+            wanted: self.plan.backups.min(engine.view().active().count() - 1),
             keepers: keepers.map(|(id, _)| (id.clone(), has(id))).collect(),
         })
     }
 }
 
 /// The keys that a part owns, in their order.
-fn owned(shard: &Shard) -> Vec<Key> {
-    let mut keys: Vec<Key> = shard.owned_keys().collect();
+fn owned(engine: &Engine) -> Vec<Key> {
+    let mut keys: Vec<Key> = engine.owned_keys().collect();
     keys.sort();
     keys
 }

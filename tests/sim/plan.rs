@@ -28,7 +28,7 @@ pub struct Plan {
     pub keys: usize,
     /// Further keys, each with a client of its own, which writes to it, reads it, deletes it and reads it, again and again.
     pub mortals: usize,
-    /// For how many ticks the record of a deleted actor stays at least; if 0, nothing but faults brings the views that end it.
+    /// For how many ticks the record of a deleted server stays at least; if 0, nothing but faults brings the views that end it.
     pub blanks_for: u64,
     /// How often a client gives a request no id, in percent: then nodes that forward it do.
     pub anonymous: u64,
@@ -42,23 +42,23 @@ pub struct Plan {
     pub weather: Weather,
     /// How often a witness tells of the end of a process, in percent.
     pub witnessed: u64,
-    /// How slow actors are at worst, in milliseconds, and how often one of them ends, in percent.
-    pub actor_delay_max: u64,
-    pub actor_ends: u64,
+    /// How slow servers are at worst, in milliseconds, and how often one of them ends, in percent.
+    pub server_delay_max: u64,
+    pub server_ends: u64,
     /// How many places a part looks at at once after an install, and how much later, at worst, it goes on.
     pub swept_at_once: usize,
     pub heal_delay_max: u64,
-    /// How often an actor that may go to rest does so at a tick, in percent.
+    /// How often a server that may go to rest does so at a tick, in percent.
     pub rests: u64,
     /// All clocks are right, or each has a rate of its own.
     drifts: bool,
-    /// How many replies an actor remembers.
+    /// How many replies a server remembers.
     pub ring_len: usize,
     /// What nodes do when more of them vanished than the backups survive.
     pub on_possible_loss: OnPossibleLoss,
     /// In how many percent of the faults a process is paused, whatever else the dice say.
     pub naps: u64,
-    /// Whether actors remember requests that changed nothing, and have them backed up only when they end.
+    /// Whether servers remember requests that changed nothing, and have them backed up only when they end.
     pub remembers: bool,
     /// Of a state with so many bytes, only what has changed goes to a keeper.
     pub large_from: usize,
@@ -111,8 +111,8 @@ impl Plan {
             gentle: dice.percent(60),
             weather,
             witnessed: dice.pick(&[0, 50, 90]).unwrap_or_default(),
-            actor_delay_max: dice.pick(&[1, 3, 20, 200]).unwrap_or_default(),
-            actor_ends: dice.pick(&[0, 0, 1, 5]).unwrap_or_default(),
+            server_delay_max: dice.pick(&[1, 3, 20, 200]).unwrap_or_default(),
+            server_ends: dice.pick(&[0, 0, 1, 5]).unwrap_or_default(),
             swept_at_once: dice.pick(&[1, 3, 1_000]).unwrap_or_default(),
             heal_delay_max: dice.pick(&[1, 5, 30]).unwrap_or_default(),
             rests: 0,
@@ -139,7 +139,7 @@ impl Plan {
         plan
     }
 
-    /// Whether clients ask again, under ids of their own. Else only nodes do: in some of the runs where actors forget replies early.
+    /// Whether clients ask again, under ids of their own. Else only nodes do: in some of the runs where servers forget replies early.
     pub fn clients_retry(&self) -> bool {
         self.ring_len == RING_LEN || self.keys.is_multiple_of(2)
     }

@@ -1,15 +1,16 @@
-//! One process: the two machines, the actors, and the driver between them, as the real one is.
+//! One process: the two machines, the servers, and the driver between them, as the real one is.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::protocol::SHARDS;
+use statekeeper::protocol::PARTS;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::engine::{Engine, Ran, Request};
 use statekeeper::protocol::growing;
 use statekeeper::protocol::members::{Members, Memory, Timings};
+use statekeeper::protocol::part::Exchange;
 use statekeeper::protocol::ring::{Known, Ring};
-use statekeeper::protocol::shard::{Exchange, Ran, Request, Shard};
 use statekeeper::protocol::snapshot::{Content, Snapshot};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
@@ -24,14 +25,14 @@ const PENDING_MAX: usize = 160;
 /// Most frames of another line that wait for a view.
 pub const EARLY_MAX: usize = 64;
 
-/// How an actor behaves, by its server type.
+/// How a server behaves, by its server type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sort {
     /// Mostly written to.
     Ledger,
     /// Mostly read.
     Board,
-    /// Some calls panic, which ends the actor.
+    /// Some calls panic, which ends the server.
     Fragile,
 }
 
@@ -57,7 +58,7 @@ impl Sort {
     }
 }
 
-/// The key with that number: actors of different types have the same names.
+/// The key with that number: servers of different types have the same names.
 pub fn key(n: usize) -> Key {
     let name = format!("k{}", n / Sort::ALL.len());
     Key::new(Kind(Sort::of(n) as u32), name)
@@ -65,7 +66,7 @@ pub fn key(n: usize) -> Key {
 
 /// The part that a key belongs to.
 pub fn part_of(key: &Key) -> usize {
-    (key.hash() % SHARDS as u64) as usize
+    (key.hash() % PARTS as u64) as usize
 }
 
 /// What a client asks.
@@ -74,9 +75,9 @@ pub struct Call {
     pub key: usize,
     pub op: OpId,
     pub is_read: bool,
-    /// The actor fails when it handles this for the first time, and would not the next time.
+    /// The server fails when it handles this for the first time, and would not the next time.
     pub fails: bool,
-    /// It deletes the actor.
+    /// It deletes the server.
     pub deletes: bool,
 }
 
@@ -101,9 +102,9 @@ pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
     postcard::from_bytes(bytes).expect("it decodes")
 }
 
-/// An actor: a list of the operations that were applied, behind the ring that recognises retries.
+/// A server: a list of the operations that were applied, behind the ring that recognises retries.
 #[derive(Clone, Debug)]
-pub struct Actor {
+pub struct Server {
     pub gen_: Epoch,
     pub instance: u64,
     /// Requests of its part, and of clients, by their tokens.
@@ -122,7 +123,7 @@ pub struct Actor {
     planted: Planted,
 }
 
-/// What an actor did.
+/// What a server did.
 pub struct Done {
     /// The client whose request it was; none if its part gave the request.
     pub token: Option<u64>,
@@ -132,7 +133,7 @@ pub struct Done {
     pub failed: bool,
 }
 
-impl Actor {
+impl Server {
     pub fn start(gen_: Epoch, instance: u64, data: &Blob, ver: u64, plan: &Plan) -> Self {
         let snapshot: Snapshot = if data.is_empty() {
             Snapshot::default()
@@ -156,7 +157,7 @@ impl Actor {
         }
     }
 
-    /// Handles the oldest request. A failure of some actors is their end. `failed` has the operations that have failed.
+    /// Handles the oldest request. A failure of some servers is their end. `failed` has the operations that have failed.
     pub fn run(&mut self, failed: &mut BTreeSet<OpId>) -> Option<Done> {
         let (token, request) = self.running.pop_front()?;
         let before = failed.len();
@@ -227,7 +228,7 @@ impl Actor {
         Ran::Done { reply, data }
     }
 
-    /// What the actor remembers and its part has not been told of, with the version that this belongs to.
+    /// What the server remembers and its part has not been told of, with the version that this belongs to.
     pub fn last_words(&self) -> Option<(u64, Blob)> {
         let is_deleted = self.log.is_empty();
         self.is_ahead.then(|| (self.ver, self.snapshot(is_deleted)))
@@ -257,7 +258,7 @@ pub struct Barrier {
 }
 
 /// All parts, one bit each.
-pub const ALL: u32 = (1 << SHARDS) - 1;
+pub const ALL: u32 = (1 << PARTS) - 1;
 
 /// How a leave goes on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -274,21 +275,21 @@ pub struct Process {
     pub number: u64,
     pub place: Place,
     pub members: Members,
-    pub parts: Vec<Shard>,
+    pub parts: Vec<Engine>,
     /// Whose parts they are: a part hears later than its node that a life is over.
     pub lives: Vec<NodeId>,
     /// The process's own clock: an offset and a rate in thousandths.
     clock: (u64, u64),
-    /// How long an item takes from one actor of the node to another.
+    /// How long an item takes from one server of the node to another.
     pub latency: u64,
-    /// When the last item arrives that one actor of the node gave to another.
+    /// When the last item arrives that one server of the node gave to another.
     pub passed: u64,
     pub barrier: Barrier,
     pub was_leased: bool,
     pub unleased_since: Option<u64>,
     pub links: BTreeMap<NodeId, LinkId>,
     pub dialling: BTreeSet<Place>,
-    pub actors: BTreeMap<(usize, Key), Actor>,
+    pub servers: BTreeMap<(usize, Key), Server>,
     pub instances: u64,
     /// By part: what waits for its peers.
     pub exchanges: Vec<Exchange>,
@@ -348,9 +349,9 @@ impl Process {
             unleased_since: None,
             links: BTreeMap::new(),
             dialling: BTreeSet::new(),
-            actors: BTreeMap::new(),
+            servers: BTreeMap::new(),
             instances: 0,
-            exchanges: vec![Exchange::default(); SHARDS],
+            exchanges: vec![Exchange::default(); PARTS],
             sending: BTreeSet::new(),
             told: BTreeSet::new(),
             early: Vec::new(),
@@ -376,10 +377,10 @@ impl Process {
         self.is_leased(now) && (mine.cluster, mine.epoch) == (of_part.cluster, of_part.epoch)
     }
 
-    /// Whether the actor may answer by itself from its state.
-    pub fn actor_may_answer(&self, now: u64, actor: &Actor) -> bool {
+    /// Whether the server may answer by itself from its state.
+    pub fn server_may_answer(&self, now: u64, server: &Server) -> bool {
         let mine = self.members.view();
-        self.is_leased(now) && actor.backed_up == Some((mine.cluster, mine.epoch, actor.ver))
+        self.is_leased(now) && server.backed_up == Some((mine.cluster, mine.epoch, server.ver))
     }
 
     pub fn id(&self) -> &NodeId {
@@ -387,7 +388,7 @@ impl Process {
     }
 
     /// A new identity: everything of the old one is gone.
-    pub fn renew(&mut self, index: usize, me: NodeId, view: &View, plan: &Plan) -> Shard {
+    pub fn renew(&mut self, index: usize, me: NodeId, view: &View, plan: &Plan) -> Engine {
         let fresh = parts(&me, view, plan).swap_remove(index);
         self.lives[index] = me;
         std::mem::replace(&mut self.parts[index], fresh)
@@ -409,9 +410,9 @@ impl Process {
     }
 }
 
-fn parts(me: &NodeId, view: &View, plan: &Plan) -> Vec<Shard> {
+fn parts(me: &NodeId, view: &View, plan: &Plan) -> Vec<Engine> {
     let part = |n| {
-        let mut part = Shard::new(
+        let mut part = Engine::new(
             me.clone(),
             view.clone(),
             plan.backups,
@@ -424,5 +425,5 @@ fn parts(me: &NodeId, view: &View, plan: &Plan) -> Vec<Shard> {
         part.large_from(plan.large_from);
         part
     };
-    (0..SHARDS).map(part).collect()
+    (0..PARTS).map(part).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use statekeeper::Status;
-use statekeeper::protocol::SHARDS;
+use statekeeper::protocol::PARTS;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::types::{Hosts, Key, Kind};
 
@@ -86,7 +86,7 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
     forget_the_deleted(cluster)
 }
 
-/// Nothing is left of a deleted actor after a while, although no node comes or goes.
+/// Nothing is left of a deleted server after a while, although no node comes or goes.
 fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
     if cluster.plan.blanks_for == 0 {
         return Ok(());
@@ -101,19 +101,19 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
     let is_gone = |cluster: &mut Cluster, at| {
         let (key, part) = (key(at), part_of(&key(at)));
         cluster.processes.values().all(|process| {
-            let shard = &process.parts[part];
-            shard.owns(&key).is_none() && shard.record(&key).is_none()
+            let engine = &process.parts[part];
+            engine.owns(&key).is_none() && engine.record(&key).is_none()
         })
     };
     let all_are_gone = |cluster: &mut Cluster| mortals.clone().all(|at| is_gone(cluster, at));
-    let what = "I7: something is left of a deleted actor";
+    let what = "I7: something is left of a deleted server";
     wait(cluster, HEAL_MAX, what, all_are_gone)
 }
 
 /// All keys, as a node lists them.
 fn list(cluster: &mut Cluster, process: u64) -> Result<Vec<Key>, String> {
     let mut listed = Vec::new();
-    for (part, kind) in (0..SHARDS).flat_map(|part| (0..3).map(move |kind| (part, Kind(kind)))) {
+    for (part, kind) in (0..PARTS).flat_map(|part| (0..3).map(move |kind| (part, Kind(kind)))) {
         let mut from = 0;
         while from < u64::MAX {
             let token = cluster.list(process, part, kind, from);
@@ -219,7 +219,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
     let listed = list(cluster, processes[0])?;
     for (at, log) in &logs {
         let count = listed.iter().filter(|listed| **listed == key(*at)).count();
-        // An actor without operations may remember a failure, and exist.
+        // A server without operations may remember a failure, and exist.
         if count != 1 && !(count == 0 && log.is_empty()) {
             return Err(format!("I6: key {at} is {log:?}, and listed {count} times"));
         }
@@ -235,8 +235,8 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         let (key, wanted) = (key(at), processes.len().min(cluster.plan.backups + 1));
         let part = part_of(&key);
         let copies = cluster.processes.values().filter(|p| {
-            let shard = &p.parts[part];
-            shard.owns(&key).is_some() || shard.record(&key).is_some()
+            let engine = &p.parts[part];
+            engine.owns(&key).is_some() || engine.record(&key).is_some()
         });
         if !is_empty {
             Healed::copies(at, copies.count(), wanted)?;

@@ -1,6 +1,6 @@
 //! What happened, for people: one line each, who did what when.
 
-use statekeeper::protocol::shard::{Answer, Input, Msg, Ran, Request};
+use statekeeper::protocol::engine::{Answer, Input, Msg, Ran, Request};
 
 use super::process::{Call, Counted, decode};
 
@@ -19,7 +19,7 @@ pub fn input(input: &Input) -> Option<String> {
                 .map_or(String::new(), |to| format!(", try {to}"));
             format!("client {token} asks {key:?}: {}{hint}", asked(request))
         }
-        Input::Ran { key, gen_, ran } => format!("actor {key:?} of {gen_} {}", came(ran)),
+        Input::Ran { key, gen_, ran } => format!("server {key:?} of {gen_} {}", came(ran)),
         Input::Served {
             token,
             key,
@@ -27,7 +27,7 @@ pub fn input(input: &Input) -> Option<String> {
             request,
             ran,
         } => format!(
-            "client {token} asked actor {key:?} of {gen_}: {} and {}",
+            "client {token} asked server {key:?} of {gen_}: {} and {}",
             asked(request),
             came(ran)
         ),

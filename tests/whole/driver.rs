@@ -1,11 +1,11 @@
-//! The driver of the machines: it feeds them, plays their actors, and carries out their effects, as the program does.
+//! The driver of the machines: it feeds them, plays their servers, and carries out their effects, as the program does.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::engine::{self, Engine, Progress, Ran, Request};
 use statekeeper::protocol::members::{self, Members, Memory, Status};
-use statekeeper::protocol::shard::{self, Progress, Ran, Request, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
 use super::world::*;
@@ -30,11 +30,11 @@ impl Cfg {
         }
         let members = members.with_memory(&memory);
         let mut node = Node {
-            shard: Shard::new(me.id.clone(), members.view().clone(), 1, 100, 1),
+            engine: Engine::new(me.id.clone(), members.view().clone(), 1, 100, 1),
             members,
             asked: Default::default(),
         };
-        node.shard.plant(self.planted);
+        node.engine.plant(self.planted);
         w.nodes[at] = Some(Arc::new(node));
         self.members(w, at, members::Input::Tick);
     }
@@ -122,13 +122,13 @@ impl Cfg {
         w.post(&me.id, true, Item::Dissolve(view));
     }
 
-    /// A step of the part, and of its actor, which handles each request at once.
-    pub fn part(&self, w: &mut World, at: Place, input: shard::Input) {
+    /// A step of the part, and of its server, which handles each request at once.
+    pub fn part(&self, w: &mut World, at: Place, input: engine::Input) {
         let mut given = VecDeque::new();
         self.part_step(w, at, input, &mut given);
         while let Some((gen_, request)) = given.pop_front() {
-            if let Some(ran) = w.node(at).and_then(|n| run(&n.shard, gen_, &request)) {
-                let ran = shard::Input::Ran {
+            if let Some(ran) = w.node(at).and_then(|n| run(&n.engine, gen_, &request)) {
+                let ran = engine::Input::Ran {
                     key: key(),
                     gen_,
                     ran,
@@ -142,7 +142,7 @@ impl Cfg {
         &self,
         w: &mut World,
         at: Place,
-        input: shard::Input,
+        input: engine::Input,
         given: &mut VecDeque<(Epoch, Request)>,
     ) {
         let now = w.now;
@@ -151,39 +151,39 @@ impl Cfg {
         };
         let relays = matches!(
             &input,
-            shard::Input::Message {
-                msg: shard::Msg::Reply { .. },
+            engine::Input::Message {
+                msg: engine::Msg::Reply { .. },
                 ..
             }
         );
-        let line = node.shard.view().cluster;
+        let line = node.engine.view().cluster;
         let leased = node.members.leased_until() > now && node.members.view().cluster == line;
         let mut out = Vec::new();
-        node.shard.handle(leased, input, &mut out);
-        let (me, epoch) = (node.members.me().id.clone(), node.shard.epoch());
+        node.engine.handle(leased, input, &mut out);
+        let (me, epoch) = (node.members.me().id.clone(), node.engine.epoch());
         for effect in out {
             match effect {
-                shard::Effect::Send { to, msg } => {
-                    if let (shard::Msg::Reply { answer, .. }, false) = (&msg, relays) {
+                engine::Effect::Send { to, msg } => {
+                    if let (engine::Msg::Reply { answer, .. }, false) = (&msg, relays) {
                         w.answered(at, answer);
                     }
                     w.send(&me, &to, true, Item::Part(line, epoch, msg));
                 }
-                shard::Effect::Copy { to, key, .. } => {
-                    let copied = w.node(at).and_then(|n| n.shard.copy_of(&key, &to));
+                engine::Effect::Copy { to, key, .. } => {
+                    let copied = w.node(at).and_then(|n| n.engine.copy_of(&key, &to));
                     if let Some(msg) = copied.map(|copied| copied.to_msg(key.clone())) {
                         w.send(&me, &to, true, Item::Part(line, epoch, msg));
                     }
                 }
-                shard::Effect::Run { gen_, request, .. } => given.push_back((gen_, request)),
-                shard::Effect::Answer { token, answer } => {
+                engine::Effect::Run { gen_, request, .. } => given.push_back((gen_, request)),
+                engine::Effect::Answer { token, answer } => {
                     if !relays {
                         w.answered(at, &answer);
                     }
                     w.client_hears(at, token, &answer);
                 }
-                shard::Effect::ShowView(peer) => {
-                    let view = w.node(at).map(|n| n.shard.view().clone());
+                engine::Effect::ShowView(peer) => {
+                    let view = w.node(at).map(|n| n.engine.view().clone());
                     if let Some(view) = view.filter(|v| v.members.len() > 1) {
                         w.send(
                             &me,
@@ -196,7 +196,7 @@ impl Cfg {
                         );
                     }
                 }
-                shard::Effect::WantView(peer) => {
+                engine::Effect::WantView(peer) => {
                     w.send(
                         &me,
                         &peer,
@@ -204,19 +204,19 @@ impl Cfg {
                         Item::Control(members::Msg::ViewWanted { epoch: Epoch(0) }),
                     );
                 }
-                shard::Effect::Progress(epoch, progress) => {
+                engine::Effect::Progress(epoch, progress) => {
                     let complete = progress == Progress::Complete;
                     w.post(&me, false, Item::Progress(epoch, complete));
                 }
-                shard::Effect::Broken(_) | shard::Effect::Refused { .. } => {
+                engine::Effect::Broken(_) | engine::Effect::Refused { .. } => {
                     w.books.violated.insert(checks::UNBROKEN);
                 }
-                shard::Effect::Start { .. }
-                | shard::Effect::Stop { .. }
-                | shard::Effect::Found { .. }
-                | shard::Effect::Changed(_)
-                | shard::Effect::Listed { .. }
-                | shard::Effect::Quiet => {}
+                engine::Effect::Start { .. }
+                | engine::Effect::Stop { .. }
+                | engine::Effect::Found { .. }
+                | engine::Effect::Changed(_)
+                | engine::Effect::Listed { .. }
+                | engine::Effect::Quiet => {}
             }
         }
     }
@@ -235,7 +235,7 @@ impl Cfg {
                     let connect = members::Input::Connect { peer: id, token: 0 };
                     self.members(w, at, connect);
                 }
-                self.part(w, at, shard::Input::Linked);
+                self.part(w, at, engine::Input::Linked);
             }
             Item::Down { refused } => {
                 self.members(
@@ -251,27 +251,27 @@ impl Cfg {
             Item::Part(cluster, epoch, msg) => {
                 // A frame of another line of views is dropped; its sender sends it again.
                 if w.node(at)
-                    .is_some_and(|n| n.shard.view().cluster == cluster)
+                    .is_some_and(|n| n.engine.view().cluster == cluster)
                 {
-                    self.part(w, at, shard::Input::Message { from, epoch, msg });
+                    self.part(w, at, engine::Input::Message { from, epoch, msg });
                 }
             }
-            Item::Install(view) => self.part(w, at, shard::Input::Install(view)),
+            Item::Install(view) => self.part(w, at, engine::Input::Install(view)),
             Item::Dissolve(view) => {
                 let Some(node) = w.nodes[at].as_mut().map(Arc::make_mut) else {
                     return;
                 };
-                node.shard = Shard::new(lane.to.clone(), view, 1, 100, 1);
-                node.shard.plant(self.planted);
+                node.engine = Engine::new(lane.to.clone(), view, 1, 100, 1);
+                node.engine.plant(self.planted);
                 for op in std::mem::take(&mut node.asked).into_values() {
                     w.books.open.entry(op).and_modify(|(at, _)| *at = None);
                 }
             }
-            Item::Leased => self.part(w, at, shard::Input::Leased),
+            Item::Leased => self.part(w, at, engine::Input::Leased),
             Item::Progress(epoch, complete) => {
                 self.members(w, at, members::Input::Synced { epoch, complete });
                 if complete {
-                    self.part(w, at, shard::Input::Calm(epoch));
+                    self.part(w, at, engine::Input::Calm(epoch));
                 }
             }
         }
@@ -286,10 +286,10 @@ impl Cfg {
         w.cut = w.cut.filter(|(_, until)| *until > w.now);
         for at in 0..PLACES {
             self.members(w, at, members::Input::Tick);
-            self.part(w, at, shard::Input::Tick);
+            self.part(w, at, engine::Input::Tick);
             let status = w.node(at).map(|n| n.members.status(w.now));
             if matches!(status, Some(Status::Alone | Status::Suspended)) {
-                self.part(w, at, shard::Input::Refuse);
+                self.part(w, at, engine::Input::Refuse);
             }
         }
         // Clients whose request came to nothing ask the next node.
@@ -308,17 +308,17 @@ impl Cfg {
         }
     }
 
-    /// Nobody asks the actor of a node for a while.
+    /// Nobody asks the server of a node for a while.
     pub fn rest(&self, w: &mut World, at: Place) {
         let Some(node) = w.node(at) else { return };
-        let (view, me) = (node.shard.view(), &node.members.me().id);
+        let (view, me) = (node.engine.view(), &node.members.me().id);
         // All that it answered is answered: another node may be next.
         let (of, me) = ((view.cluster, view.epoch), me.clone());
-        if let Some(gen_) = node.shard.owns(&key()) {
+        if let Some(gen_) = node.engine.owns(&key()) {
             if w.books.ackers.get(&of) == Some(&me) {
                 w.books.ackers.remove(&of);
             }
-            self.part(w, at, shard::Input::Rest { key: key(), gen_ });
+            self.part(w, at, engine::Input::Rest { key: key(), gen_ });
         }
     }
 
@@ -339,7 +339,7 @@ impl Cfg {
         self.part(
             w,
             at,
-            shard::Input::Request {
+            engine::Input::Request {
                 token,
                 key: key(),
                 request,
@@ -349,9 +349,9 @@ impl Cfg {
     }
 }
 
-/// The actor: its state is the list of the operations that it has applied.
-fn run(shard: &Shard, gen_: Epoch, request: &Request) -> Option<Ran> {
-    let (_, _, data) = shard.owned_state(&key()).filter(|(of, ..)| *of == gen_)?;
+/// The server: its state is the list of the operations that it has applied.
+fn run(engine: &Engine, gen_: Epoch, request: &Request) -> Option<Ran> {
+    let (_, _, data) = engine.owned_state(&key()).filter(|(of, ..)| *of == gen_)?;
     let op = request.payload[0];
     let known = request.id.is_some() && data.contains(&op);
     let mut state = data.to_vec();

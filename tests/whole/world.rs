@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::engine::{self, Engine};
 use statekeeper::protocol::members::{self, Members, Memory, Timings};
-use statekeeper::protocol::shard::{self, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, Millis, NodeId, NodeName};
 use statekeeper::protocol::view::View;
 
@@ -74,7 +74,7 @@ pub fn place_of(name: &NodeName) -> Place {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     pub members: Members,
-    pub shard: Shard,
+    pub engine: Engine,
     /// The part's requests of clients here, by token: which operation.
     pub asked: BTreeMap<u64, u8>,
 }
@@ -93,7 +93,7 @@ pub enum Item {
     Up(Member),
     Down { refused: bool },
     Control(members::Msg),
-    Part(ClusterId, Epoch, shard::Msg),
+    Part(ClusterId, Epoch, engine::Msg),
     Install(View),
     Dissolve(View),
     Leased,
@@ -114,7 +114,7 @@ pub struct Budget {
     pub cuts: u8,
     pub forgets: u8,
     pub leaves: u8,
-    /// An idle actor goes to rest.
+    /// An idle server goes to rest.
     pub rests: u8,
     /// Who connects to whom.
     pub connects: &'static [(Place, Place)],
@@ -222,23 +222,23 @@ impl World {
             && views.all(|other| other == view)
             && self.living().all(|(_, n)| {
                 n.members.leased_until() > self.now
-                    && n.shard.view() == view
-                    && n.shard.is_complete()
+                    && n.engine.view() == view
+                    && n.engine.is_complete()
             })
     }
 
     /// A state in one line, for a trace.
     pub fn line(&self) -> String {
         let node = |(_, n): (Place, &Node)| {
-            let (view, shard) = (n.members.view(), &n.shard);
+            let (view, engine) = (n.members.view(), &n.engine);
             format!(
                 "{} {}/{} {:?} own {:?} rec {:?}",
                 n.members.me().id,
                 view.epoch,
-                shard.epoch(),
+                engine.epoch(),
                 view.ids().collect::<Vec<_>>(),
-                shard.owned_state(&key()),
-                shard.record(&key())
+                engine.owned_state(&key()),
+                engine.record(&key())
             )
         };
         let nodes: Vec<String> = self.living().map(node).collect();

@@ -50,7 +50,7 @@ impl Copies {
         self.doubt(view);
     }
 
-    /// Whether each actor has a copy left, if it had `backups` of them. Those that are leaving in `view` have no new ones.
+    /// Whether each server has a copy left, if it had `backups` of them. Those that are leaving in `view` have no new ones.
     pub(super) fn stand(&self, backups: usize, view: &View) -> bool {
         let few = self.vanished.len() <= backups;
         let has_vanished = |id: &NodeId| self.vanished.contains_key(id);

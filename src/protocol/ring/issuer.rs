@@ -4,7 +4,7 @@
 //!   an id:  who gave it, 28 bits │ the incarnation of this node, 54 bits │ a count, 46 bits
 //! ```
 //! A later life of a node has later ids, also if its clock was wrong: the incarnation has enough bits for every life that other
-//! nodes believe, up to a century ahead (`net/incarnation.rs`). Cut off, a life could begin before its predecessor. Actors would
+//! nodes believe, up to a century ahead (`net/incarnation.rs`). Cut off, a life could begin before its predecessor. Servers would
 //! then take its requests for old ones, and never carry them out.
 
 use std::collections::VecDeque;
@@ -52,7 +52,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// The issuer of one part of a node. A later life of the node has later ids, so that an actor need not remember each
+    /// The issuer of one part of a node. A later life of the node has later ids, so that a server need not remember each
     /// life.
     pub fn new(node: &NodeId, part: u16) -> Self {
         let name = node.name.as_str().as_bytes();

@@ -4,10 +4,10 @@
 //!   new ids ──▶ open, at most 63 ──▶ closed, the newest batch first ──▶ forgotten, an eighth at a time
 //! ```
 //! All of this is copied to the keepers with each change of the state. So an id has 8 bytes, and most of these bytes stay where
-//! they are, at the end of the snapshot: the patch of a large snapshot leaves them out (`shard/patch.rs`). Batches are closed and
+//! they are, at the end of the snapshot: the patch of a large snapshot leaves them out (`engine/patch.rs`). Batches are closed and
 //! forgotten rarely, since the bytes behind them move then.
 //!
-//! *Time* is what the nodes of the actor say. Their clocks may differ, or jump, so only the time that passes counts. A clock that is
+//! *Time* is what the nodes of the server say. Their clocks may differ, or jump, so only the time that passes counts. A clock that is
 //! ahead shortens the time of the ids that are here by so much, at most once. One that is behind lengthens it. Neither has an effect
 //! on later ids, and the number of ids is bounded whatever the clocks say.
 

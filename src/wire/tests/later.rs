@@ -7,10 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::super::*;
+use crate::protocol::engine::{Answer, Effect, Engine, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{Greeting, Role, Terms};
+use crate::protocol::part::Out;
 use crate::protocol::ring::Ring;
-use crate::protocol::shard::{Answer, Effect, Out, Request, Shard};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
 use crate::protocol::types::{Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId};
@@ -389,7 +390,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
         members: vec![member("a@h"), member("b@h")],
         ..View::alone(ClusterId(1), member("a@h"))
     };
-    let mut part = Shard::new(keeper, view, 1, usize::MAX, 0);
+    let mut part = Engine::new(keeper, view, 1, usize::MAX, 0);
     let key = |name: &str| Key::new(Kind::of("player"), name);
     let mut frame = Frame::default();
     let put = |frame: &mut Frame, name: &str| {

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::super::process::Counted;
 use super::{OpId, Verdict};
 
-/// I4 and I5 of `statekeeper::protocol`: after quiet time every key is served from every active node, by the same actor, and has
+/// I4 and I5 of `statekeeper::protocol`: after quiet time every key is served from every active node, by the same server, and has
 /// all its copies.
 #[derive(Debug)]
 pub struct Healed {

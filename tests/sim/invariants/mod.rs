@@ -177,7 +177,7 @@ impl Invariants {
         self.judge(verdict);
     }
 
-    /// A node puts a key's actor to rest.
+    /// A node puts a key's server to rest.
     pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
         self.one_owner.rests(view, key, node);
         self.one_acker.rests(view, key, node);

@@ -5,7 +5,7 @@ use statekeeper::protocol::view::View;
 
 use super::Verdict;
 
-/// I1' of `statekeeper::protocol`: at most one node owns a key in an epoch, until it puts the actor to rest. Only a node that
+/// I1' of `statekeeper::protocol`: at most one node owns a key in an epoch, until it puts the server to rest. Only a node that
 /// hosts the server type owns it.
 #[derive(Debug, Default)]
 pub struct OneOwner {
@@ -31,7 +31,7 @@ impl OneOwner {
         Ok(())
     }
 
-    /// The owner puts the actor to rest.
+    /// The owner puts the server to rest.
     pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
         let at = (view.cluster, view.epoch, key.clone());
         if self.owners.get(&at) == Some(node) {

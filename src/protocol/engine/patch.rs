@@ -1,0 +1,146 @@
+//! Of a large state, an owner sends its keeper only what has changed: a *patch* for the version that the keeper has.
+//!
+//! A keeper that has another version does not keep the copy, and says so like for any other copy. The owner then sends the whole
+//! state. A hash of the new state goes with the patch, so that a keeper never has anything else than its owner.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::super::delta::Delta;
+use super::super::types::{Key, NodeId};
+use super::effect::Effects;
+use super::messages::{Copied, Patch};
+use super::slots::Slot;
+use super::state::Engine;
+use super::store::bases::Bases;
+
+impl Patch {
+    /// The new state, if `old` is the right one.
+    fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
+        let new = self.delta.apply(old)?;
+        (xxh3_64(&new) == self.hash).then_some(new)
+    }
+}
+
+impl Engine {
+    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent.
+    pub(crate) fn patch_of(
+        &self,
+        (key, peer): (&Key, &NodeId),
+        copied: Copied<'_>,
+        bases: &mut Bases,
+    ) -> Option<Patch> {
+        let Copied {
+            is_hold,
+            gen_,
+            ver,
+            data: new,
+        } = copied;
+        if is_hold || new.len() < self.large {
+            return None;
+        }
+        let own = self.own(key)?;
+        // The server may have been at rest since, and the peer has a later version then.
+        let acked = own.keepers.iter().find(|(id, _)| id == peer)?.1;
+        let old = bases.acked(key, gen_);
+        bases.send(key, (gen_, ver), own.data.clone());
+        let (base, old) = old.filter(|(base, _)| Some(*base) == acked)?;
+        let delta = Delta::between(&old, new);
+        (delta.len() < new.len() / 2).then(|| Patch {
+            key: key.clone(),
+            gen_,
+            ver,
+            base,
+            delta,
+            hash: xxh3_64(new),
+        })
+    }
+
+    /// Takes a patch of the installed epoch. Returns whether we keep the copy.
+    pub(crate) fn patch(&mut self, from: &NodeId, patch: &Patch, out: &mut dyn Effects) -> bool {
+        let Patch {
+            key,
+            gen_,
+            ver,
+            base,
+            ..
+        } = patch;
+        let Some(Slot::Rec(rec)) = self.slots.get(key) else {
+            return false;
+        };
+        if (rec.gen_, rec.ver) != (*gen_, *base) {
+            return false;
+        }
+        let Some(data) = patch.apply(&rec.data) else {
+            return false;
+        };
+        let copied = Copied {
+            is_hold: false,
+            gen_: *gen_,
+            ver: *ver,
+            data: &data,
+        };
+        self.keep(from, key.borrowed(), copied, out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::growing;
+    use super::super::super::ring::{Ids, REMEMBERED_IDS, RING_LEN, Ring};
+    use super::super::super::snapshot::{Content, Snapshot};
+    use super::super::super::types::{Epoch, Kind, RequestId};
+    use super::*;
+
+    /// A busy server has 140 KB of them.
+    #[test]
+    fn the_old_ids_of_clients_are_not_sent_with_each_call() {
+        const CALLS: usize = 4_000;
+        let mut ring = Ring::default();
+        let mut call = |n: usize| {
+            let once = Some(RequestId(n as u128 * 0x9e37_79b9_7f4a_7c15));
+            let ids = Ids {
+                once,
+                ..Ids::default()
+            };
+            ring.remember(ids, &n.to_le_bytes(), RING_LEN);
+            let content = Content::State(n.to_le_bytes()[..].into());
+            let snapshot = Snapshot {
+                content,
+                ring: ring.clone(),
+                ..Snapshot::default()
+            };
+            let mut written = Vec::new();
+            growing::write(&snapshot, &mut written).expect("it has a form");
+            written
+        };
+        let mut before = (0..REMEMBERED_IDS).map(&mut call).last().expect("many");
+        let mut sent = 0;
+        for n in REMEMBERED_IDS..REMEMBERED_IDS + CALLS {
+            let now = call(n);
+            sent += Delta::between(&before, &now).len();
+            before = now;
+        }
+        assert!(before.len() > 100 * 1024, "{}", before.len());
+        assert!(sent / CALLS < 1_600, "{} bytes for each call", sent / CALLS);
+    }
+
+    #[test]
+    fn a_patch_makes_the_new_state_of_the_old_one_and_of_no_other() {
+        let mut patch = Patch {
+            key: Key::new(Kind(1), "a"),
+            gen_: Epoch(1),
+            ver: 2,
+            base: 1,
+            delta: Delta::between(b"one two", b"one and two"),
+            hash: xxh3_64(b"one and two"),
+        };
+        assert_eq!(
+            patch.apply(b"one two").as_deref(),
+            Some(&b"one and two"[..])
+        );
+        assert_eq!(patch.apply(b"one_two"), None);
+        assert_eq!(patch.apply(b"one"), None);
+        patch.hash += 1;
+        assert_eq!(patch.apply(b"one two"), None);
+    }
+}

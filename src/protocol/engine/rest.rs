@@ -1,0 +1,104 @@
+//! Servers at rest. If a server gets no request for long, it ends, and a record without an owner stays on each of the first
+//! `backups + 1` nodes of its ranking. The next request, on any node, claims the server from there.
+//!
+//! ```text
+//!   owner                 home             the others of the first b + 1
+//!     │ ends the server, becomes a record without an owner, version + 1
+//!     │── Hold ────────────▶│                        │
+//!     │── Hold ─────────────┼───────────────────────▶│
+//!     │◀─ HoldAck ──────────┴────────────────────────┤
+//!     │ drops its record if it is not one of them
+//! ```
+//!
+//! So two nodes can own one key in one epoch, one after the other, and messages of the first may still be under way when the
+//! second owns it. Why this is safe:
+//!
+//! - *Nothing is lost.* The owner puts the server to rest when the keepers have its version and it owes no answer. It keeps its
+//!   record until all others of the first `b + 1` have acknowledged the Hold, so at any time `b + 1` nodes have the state. The
+//!   keepers are always among these nodes, so no other record can be left over.
+//! - *The home knows the owner.* Until the Hold arrives, the home names the old owner, and claimants forward their requests to
+//!   it. The old owner no longer owns the key, so it claims the key like any other node. The home ignores this claim. Both the
+//!   claim and the Hold are sent again. Only when the Hold has arrived does the home grant the key again, and then it names the
+//!   new owner until the server goes to rest. So at any time the owner is the node that the home names. If a new view comes in
+//!   between, its barrier passes the record on like any other without an owner.
+//! - *Versions tell the order.* The record at rest has the version after the last that the owner put, and the next owner begins
+//!   with it. So late messages of the old owner are older: its Puts change nothing and are not acknowledged, its Holds change
+//!   nothing, and acknowledgements for it count for no version of the next owner.
+//! - *An old grant is void.* The old owner may have dropped its record, so it has nothing to compare a late grant with, and a
+//!   memory of every server that ever rested would grow for ever. Instead a part counts how many servers it has put to rest. A
+//!   claim carries this count from when the node began to want the key, and the grant repeats it. If requests wait for the key,
+//!   a grant is valid if its claim is not older than the first of them: requests do not wait where the server lives, so it has
+//!   not gone to rest since. If none waits, no server may have gone to rest here since the claim. After a void grant, the node
+//!   claims again.
+//! - *Late `OwnerIs` messages* send requests to a node that may not own the key. This node claims the key, or forwards the
+//!   requests. Each such message does that once, so requests do not go in circles for long, and ids keep the server from
+//!   handling them twice.
+//!
+//! A server goes to rest only when the barrier is complete. Then every member is in this epoch and done with its sync, no copy
+//! of an earlier epoch is under way, and `healing` is free for the Holds. A leaving node puts no server to rest: the barrier
+//! hands over what it owns anyway.
+
+use super::super::defect::Defect;
+use super::super::types::{Epoch, Key};
+use super::effect::{Effect, Effects};
+use super::slots::{Rec, Server, Slot};
+use super::state::Engine;
+
+/// How many servers of a part may have copies at rest under way. Further ones stay awake for now.
+const RESTING_MAX: usize = 1_024;
+
+impl Engine {
+    /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
+    #[doc(hidden)]
+    pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
+        let idle = self.own(key).is_some_and(|own| {
+            own.gen_ == gen_
+                && own.running.is_empty()
+                && own.waiting.is_empty()
+                && own.server != Server::Restarting
+                && !own.lags()
+                && own.keepers.is_empty() == (self.backups == 0)
+        });
+        idle && self.complete && !self.quiescing && self.healing.unsettled < RESTING_MAX
+    }
+
+    /// Puts a server to rest that got no request for long, if it may rest.
+    pub(super) fn rest(&mut self, key: &Key, gen_: Epoch, out: &mut dyn Effects) {
+        if !self.may_rest(key, gen_) {
+            return;
+        }
+        let Some(Slot::Own(own)) = self.take_slot(key) else {
+            return;
+        };
+        out.push(Effect::Stop {
+            key: key.clone(),
+            gen_,
+        });
+        self.rests += 1;
+        let step = u64::from(!self.planted.has(Defect::RestSameVersion));
+        let rec = Rec::without_owner(gen_, own.ver + step, &own.data);
+        self.put_slot(key.clone(), Slot::Rec(rec));
+        if self.send_holds(key, out) {
+            self.healing.sent.push_back(key.clone());
+        }
+        if self.planted.has(Defect::RestWithoutAcks) {
+            self.settle_record(key);
+        }
+    }
+
+    /// Drops our record of `key` if it does not belong here, since all other copies are in place. Until the barrier is
+    /// complete, no record is surplus.
+    pub(super) fn rested(&mut self, key: &Key) {
+        if self.complete && !self.placement.is_top(key, self.backups, &self.me) {
+            self.take_slot(key);
+        }
+    }
+
+    /// Whether a grant of `key` answers a claim that this node made after it last put the server to rest. `rests` is the number
+    /// in the claim.
+    pub(super) fn is_since_rest(&self, key: &Key, rests: u64) -> bool {
+        let wanted = self.wanted.get(key);
+        rests >= wanted.map_or(self.rests, |wanted| wanted.rests)
+            || self.planted.has(Defect::GrantBeforeRest)
+    }
+}

@@ -1,0 +1,292 @@
+//! The slots of a part, in a hash table of boxes. Every request looks its key up several times, and most memory of a node at
+//! rest is its records. A key carries its hash, from which [`spread`] makes the hash for the table. The table has the hash of
+//! each key beside its box, so that neither a search for another key nor growth of the table touches the box. It also has the
+//! role of each slot: for most keys, this is enough to see that a new view changes nothing. Iteration goes in the order of the
+//! keys, so that equal parts take equal steps.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+
+use hashbrown::{HashTable, hash_table};
+
+use crate::protocol::types::{Key, KeyRef, Unhashed, spread};
+
+/// The slots of a part, by key.
+#[derive(Clone)]
+pub(crate) struct Table<V> {
+    entries: HashTable<Entry<V>>,
+    /// How often slots may have gone to other places.
+    moves: u32,
+    /// How many slots are [`Role::Blank`].
+    blanks: usize,
+}
+
+/// The kind of a slot. The table knows it without reading the slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// The key is owned here.
+    Owned,
+    /// A record of an owner that has confirmed it.
+    Kept,
+    /// Any other record.
+    Loose,
+    /// A record without an owner and without a state: what is left of a deleted server.
+    Blank,
+}
+
+/// The lowest of the bits that hashes leave free.
+const ROLE_BIT: u32 = (!Key::HASH_BITS).trailing_zeros();
+
+/// A slot that tells its role, for the table to note.
+pub(crate) trait Tagged {
+    /// The role of the slot now.
+    fn role(&self) -> Role;
+}
+
+/// The content of a box in the table.
+pub(crate) type Content<V> = (Unhashed, V);
+
+#[derive(Clone)]
+struct Entry<V> {
+    /// The key's hash, and the role of its slot.
+    tagged: u64,
+    content: Box<Content<V>>,
+}
+
+impl<V: Tagged> Entry<V> {
+    fn new(key: Key, slot: V) -> Self {
+        Self {
+            tagged: key.hash(),
+            content: Box::new((key.into_unhashed(), slot)),
+        }
+    }
+
+    fn hash(&self) -> u64 {
+        self.tagged & Key::HASH_BITS
+    }
+
+    fn role(&self) -> Role {
+        match (self.tagged & !Key::HASH_BITS) >> ROLE_BIT {
+            0 => Role::Owned,
+            1 => Role::Kept,
+            2 => Role::Loose,
+            _ => Role::Blank,
+        }
+    }
+
+    /// Notes the role of its slot, and counts it if it is blank.
+    fn tag(&mut self, blanks: &mut usize) {
+        let (before, now) = (self.role(), self.content.1.role());
+        self.tagged = self.hash() | (now as u64) << ROLE_BIT;
+        *blanks += usize::from(now == Role::Blank);
+        *blanks -= usize::from(before == Role::Blank);
+    }
+
+    fn is_of(&self, key: KeyRef<'_>) -> bool {
+        self.hash() == key.hash() && self.content.0.is(key)
+    }
+
+    fn key(&self) -> Key {
+        self.content.0.with(self.hash())
+    }
+
+    fn parts(&self) -> (Key, &V) {
+        (self.key(), &self.content.1)
+    }
+}
+
+impl<V: Tagged> Table<V> {
+    pub(crate) fn get(&self, key: &Key) -> Option<&V> {
+        self.find(key.borrowed())
+    }
+
+    pub(crate) fn find(&self, key: KeyRef<'_>) -> Option<&V> {
+        let found = self
+            .entries
+            .find(spread(key.hash()), |entry| entry.is_of(key));
+        found.map(|entry| &entry.content.1)
+    }
+
+    /// Where the slot of this key most likely is. This reads only some bits of hashes, so that the search for the next key can
+    /// begin soon.
+    pub(crate) fn guess(&self, key: KeyRef<'_>) -> Option<usize> {
+        self.entries.find_bucket_index(spread(key.hash()), |_| true)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
+        self.find_mut(key.borrowed())
+    }
+
+    /// The slot of this key. A change of its role must go through [`change`](Self::change).
+    pub(crate) fn find_mut(&mut self, key: KeyRef<'_>) -> Option<&mut V> {
+        let found = self
+            .entries
+            .find_mut(spread(key.hash()), |entry| entry.is_of(key));
+        found.map(|entry| &mut entry.content.1)
+    }
+
+    /// Stores a slot. Returns the one that was there before.
+    pub(crate) fn insert(&mut self, key: Key, slot: V) -> Option<V> {
+        let is_full = self.entries.len() == self.entries.capacity();
+        // The table makes room for one more before it looks whether the key is there.
+        self.moves = self.moves.wrapping_add(is_full.into());
+        let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
+        match self
+            .entries
+            .entry(spread(key.hash()), is_it, |entry| spread(entry.hash()))
+        {
+            hash_table::Entry::Occupied(mut entry) => {
+                let entry = entry.get_mut();
+                let before = std::mem::replace(&mut entry.content.1, slot);
+                entry.tag(&mut self.blanks);
+                Some(before)
+            }
+            hash_table::Entry::Vacant(entry) => {
+                let entry = entry.insert(Entry::new(key, slot));
+                entry.into_mut().tag(&mut self.blanks);
+                None
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) -> Option<V> {
+        let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
+        let found = self.entries.find_entry(spread(key.hash()), is_it);
+        let (entry, _) = found.ok()?.remove();
+        self.blanks -= usize::from(entry.role() == Role::Blank);
+        Some(entry.content.1)
+    }
+
+    /// How many places there are for slots. A slot stays in its place while [`moves`](Self::moves) does not change.
+    pub(crate) fn places(&self) -> usize {
+        self.entries.num_buckets()
+    }
+
+    /// A count that changes when slots go to other places.
+    pub(crate) fn moves(&self) -> u32 {
+        self.moves
+    }
+
+    /// Where the slot of that key is.
+    pub(crate) fn place_of(&self, key: KeyRef<'_>) -> Option<usize> {
+        let is_it = |entry: &Entry<V>| entry.is_of(key);
+        self.entries.find_bucket_index(spread(key.hash()), is_it)
+    }
+
+    /// The hash and the role of the slot in this place, if there is one.
+    pub(crate) fn role_at(&self, place: usize) -> Option<(u64, Role)> {
+        let entry = self.entries.get_bucket(place)?;
+        Some((entry.hash(), entry.role()))
+    }
+
+    /// The slot in this place.
+    pub(crate) fn at(&self, place: usize) -> Option<&V> {
+        self.content_at(place).map(|(_, slot)| slot)
+    }
+
+    /// The slot in this place, with its key.
+    pub(crate) fn content_at(&self, place: usize) -> Option<&Content<V>> {
+        self.entries.get_bucket(place).map(|entry| &*entry.content)
+    }
+
+    /// The key in this place.
+    pub(crate) fn key_at(&self, place: usize) -> Option<Key> {
+        self.entries.get_bucket(place).map(Entry::key)
+    }
+
+    /// Changes the slot in this place, and notes its new role.
+    pub(crate) fn change<T>(
+        &mut self,
+        place: usize,
+        change: impl FnOnce(&Key, &mut V) -> T,
+    ) -> Option<T> {
+        let entry = self.entries.get_bucket_mut(place)?;
+        let changed = change(&entry.key(), &mut entry.content.1);
+        entry.tag(&mut self.blanks);
+        Some(changed)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// How many slots are [`Role::Blank`].
+    pub(crate) fn blanks(&self) -> usize {
+        self.blanks
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// All slots, in the order of the keys.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &V)> {
+        let mut sorted: Vec<_> = self.unsorted().collect();
+        sorted.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        sorted.into_iter()
+    }
+
+    /// All slots, in no order.
+    pub(crate) fn unsorted(&self) -> impl Iterator<Item = (Key, &V)> {
+        self.entries.iter().map(Entry::parts)
+    }
+
+    /// All slots without their keys, in no order.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.iter().map(|entry| &entry.content.1)
+    }
+
+    /// The slots themselves, in no order.
+    pub(crate) fn into_values(self) -> impl Iterator<Item = V> {
+        self.entries.into_iter().map(|entry| entry.content.1)
+    }
+
+    /// Whether the table has the right role for every slot, and the right count of blanks.
+    pub(crate) fn is_tagged(&self) -> bool {
+        let is_true = |entry: &Entry<V>| {
+            let key = entry.key();
+            key == Key::new(key.kind(), key.name()) && entry.role() == entry.content.1.role()
+        };
+        let blanks = self
+            .entries
+            .iter()
+            .filter(|entry| entry.role() == Role::Blank);
+        self.entries.iter().all(is_true) && blanks.count() == self.blanks
+    }
+}
+
+impl<V> Default for Table<V> {
+    fn default() -> Self {
+        Self {
+            entries: HashTable::new(),
+            moves: 0,
+            blanks: 0,
+        }
+    }
+}
+
+impl<V: Tagged + PartialEq> PartialEq for Table<V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries.len() == other.entries.len()
+            && self
+                .unsorted()
+                .all(|(key, slot)| other.get(&key) == Some(slot))
+    }
+}
+
+impl<V: Tagged + Eq> Eq for Table<V> {}
+
+impl<V: Tagged + Hash> Hash for Table<V> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_usize(self.entries.len());
+        for entry in self.iter() {
+            entry.hash(state);
+        }
+    }
+}
+
+impl<V: Tagged + fmt::Debug> fmt::Debug for Table<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}

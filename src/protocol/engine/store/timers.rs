@@ -1,0 +1,120 @@
+//! When the servers of a part want their next call.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::protocol::snapshot::due;
+use crate::protocol::types::Key;
+
+/// The timers of the servers that this part has, owned or copied.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Timers {
+    by_time: BTreeSet<(u64, Key)>,
+    /// When to look at each server, and the time in its latest state.
+    by_key: BTreeMap<Key, (u64, Option<u64>)>,
+    /// Where the next [`later`](Self::later) goes on.
+    looked: Option<(u64, Key)>,
+}
+
+impl Timers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    /// Notes when to look at the server of `key`. None: never.
+    pub(crate) fn set(&mut self, key: &Key, at: Option<u64>) {
+        let before = match at {
+            Some(at) => {
+                let due = self.by_key.get(key).and_then(|(_, due)| *due);
+                self.by_key.insert(key.clone(), (at, due))
+            }
+            None => self.by_key.remove(key),
+        };
+        if let Some((before, _)) = before {
+            self.by_time.remove(&(before, key.clone()));
+        }
+        self.by_time.extend(at.map(|at| (at, key.clone())));
+    }
+
+    /// Notes the timer of a new state of `key`.
+    pub(crate) fn note(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
+        let due = due(snapshot);
+        if due.is_none() && self.is_empty() {
+            return;
+        }
+        let key = key();
+        let before = self.by_key.get(&key).copied();
+        // If it is the same timer, we may look at it earlier: a wrong clock has set it.
+        let earlier = before
+            .filter(|(_, before)| *before == due)
+            .map(|(at, _)| at);
+        self.set(&key, due.map(|due| earlier.map_or(due, |at| at.min(due))));
+        if let Some((_, noted)) = self.by_key.get_mut(&key) {
+            *noted = due;
+        }
+    }
+
+    /// Some keys whose time is later than `than`, from the latest to earlier ones. The next call goes on with those before.
+    pub(crate) fn later(&mut self, than: u64, most: usize) -> Vec<(u64, Key)> {
+        let before = match self.looked.take() {
+            Some(looked) => self.by_time.range(..looked),
+            None => self.by_time.range(..),
+        };
+        let later = before.rev().take_while(|(at, _)| *at > than);
+        let later: Vec<_> = later.take(most).cloned().collect();
+        if later.len() == most {
+            self.looked = later.last().cloned();
+        }
+        later
+    }
+
+    /// The first keys whose time has come.
+    pub(crate) fn due(&self, now: u64, most: usize) -> Vec<Key> {
+        let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
+        due.take(most).map(|(_, key)| key.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::slice;
+
+    use super::*;
+    use crate::protocol::types::Kind;
+
+    #[test]
+    fn each_key_has_one_time() {
+        let keys = ["a", "b"].map(|name| Key::new(Kind(1), name));
+        let [a, b] = &keys;
+        let mut timers = Timers::default();
+        timers.set(a, Some(5));
+        timers.set(b, Some(6));
+        timers.set(a, Some(7));
+        assert_eq!(timers.due(6, 9), slice::from_ref(b));
+        assert_eq!(timers.due(7, 9), [b.clone(), a.clone()]);
+        assert_eq!(timers.due(7, 1), slice::from_ref(b));
+        let mut later = |than, most| -> Vec<u64> {
+            let later = timers.later(than, most);
+            later.into_iter().map(|(at, _)| at).collect()
+        };
+        assert_eq!(
+            [later(5, 9), later(6, 9), later(7, 9)],
+            [vec![7, 6], vec![7], vec![]]
+        );
+        assert_eq!(
+            [later(5, 1), later(5, 1), later(5, 1)],
+            [vec![7], vec![6], vec![]]
+        );
+        // A change of the state leaves the same timer as it was, and a new timer counts from now on.
+        for (due, at) in [(9, 9), (9, 8), (10, 10)] {
+            timers.note(|| a.clone(), &[2, 3, due, 1, 0, 0]);
+            assert_eq!(timers.later(7, 9), [(at, a.clone())]);
+            timers.set(a, Some(8));
+        }
+        timers.set(a, Some(7));
+        // A snapshot that wants no call ends the timer.
+        timers.note(|| b.clone(), &[1, 1, 7]);
+        assert_eq!(timers.due(7, 9), slice::from_ref(a));
+        timers.set(a, None);
+        assert!(timers.is_empty() && timers.due(u64::MAX, 9).is_empty());
+    }
+}

@@ -1,0 +1,90 @@
+//! A frame: many messages from a part to the same part of another node.
+
+use super::super::engine::{Copied, Msg};
+use super::super::growing::NotKnown;
+use super::super::types::{Epoch, Key, KeyRef};
+
+/// The most bytes of messages in one frame before the next one is begun. A message may be larger by itself.
+pub const FRAME_BYTES: usize = 256 * 1024;
+
+/// The header of a frame.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Head {
+    /// The epoch of the messages, and of the acknowledgement in `taken`.
+    pub epoch: Epoch,
+    /// The frame's number, if its sender waits for an acknowledgement; 0 otherwise. No two frames to the same life of a node
+    /// have the same number.
+    pub number: u64,
+    /// The acknowledgement of a frame that the receiver sent.
+    pub taken: Option<Taken>,
+}
+
+/// A message of a frame. Puts and Holds are frequent, and borrow from the frame.
+#[derive(Debug)]
+pub enum Read<'a> {
+    /// A [`Msg::Put`], or a [`Msg::Hold`].
+    Copy(KeyRef<'a>, Copied<'a>),
+    /// Any other message.
+    Other(Msg),
+    /// A message that only later releases know.
+    NotKnown {
+        /// The kind and the token of the message.
+        what: NotKnown,
+        /// Whether it is a copy to keep, in another form.
+        is_copy: bool,
+    },
+}
+
+impl Read<'_> {
+    /// The key that the message is about. None if it is about no single key.
+    pub fn key(&self) -> Option<KeyRef<'_>> {
+        match self {
+            Self::Copy(key, _) => Some(*key),
+            Self::Other(msg) => msg.key().map(Key::borrowed),
+            Self::NotKnown { .. } => None,
+        }
+    }
+}
+
+/// A frame that is being filled.
+pub trait FrameWriter {
+    /// Appends a message.
+    fn push(&mut self, msg: &Msg);
+    /// Appends a Put or a Hold.
+    fn copy(&mut self, key: &Key, copied: Copied<'_>);
+    /// Appends a copy in another form. Its receiver counts it among the Puts and Holds, even if it does not know this form.
+    fn push_copy(&mut self, msg: &Msg) {
+        self.push(msg);
+    }
+    /// How many bytes of messages are in it.
+    fn len(&self) -> usize;
+    /// Whether there are no messages in it.
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+    /// Whether the frame should be sent before more is added.
+    fn is_full(&self) -> bool {
+        self.len() >= FRAME_BYTES
+    }
+}
+
+/// The acknowledgement of a frame.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Taken {
+    /// The number of the frame.
+    pub number: u64,
+    /// Which of its Puts and Holds the receiver keeps. So a few bytes acknowledge many copies.
+    pub copies: Copies,
+}
+
+/// Which Puts and Holds of a frame the receiver keeps.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Copies {
+    /// None of them counts: the receiver is in another epoch, or cannot read the frame.
+    Void,
+    /// The receiver keeps all of them, with these exceptions.
+    Kept {
+        /// The places of the exceptions among the Puts and Holds of the frame, in order.
+        except: Vec<u32>,
+    },
+}

@@ -1,0 +1,439 @@
+//! The messages of a part for one peer. Requests and copies wait while a frame with such messages is in flight, so that frames
+//! grow with the load, and a single update never waits. Answers always leave at once, since the requests that they answer were
+//! limited already. Copies that no client waits for go last, since a new view needs many of them. A frame has only a few more
+//! of these copies than of messages that clients wait for.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::super::defect::{Defect, Planted};
+use super::super::engine::Bases;
+use super::super::engine::Engine;
+use super::super::engine::Msg;
+use super::super::engine::PREFETCHED;
+use super::super::types::{Epoch, Key, NodeId};
+use super::frame::{Copies, FrameWriter, Head, Taken};
+use super::keys::Keys;
+use super::pace::Pace;
+
+/// After how many ticks we give up a frame in flight: the next one no longer waits for it.
+const WAITED_MAX: u32 = 20;
+
+/// The most frames to one peer that wait for an acknowledgement: one in flight, and earlier ones that we gave up. If there is
+/// one more, both sides forget the oldest.
+const FRAMES_MAX: usize = 4;
+
+/// Names a queued request. While it is queued, a second request with the same name is not needed.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+enum Ask {
+    Claim(Key),
+    Forward(u64),
+    Locate(u64),
+    Inquire(Key),
+}
+
+impl Ask {
+    fn of(msg: &Msg) -> Option<Self> {
+        match msg {
+            Msg::Claim { key, .. } => Some(Self::Claim(key.clone())),
+            // The first try is always new.
+            Msg::Forward { token, request, .. } if request.again => Some(Self::Forward(*token)),
+            Msg::Locate { token, .. } => Some(Self::Locate(*token)),
+            Msg::Inquire { key } => Some(Self::Inquire(key.clone())),
+            _ => None,
+        }
+    }
+}
+
+/// A Put or a Hold in a frame: the key, whether it is a Hold, generation and version.
+pub(super) type Sent = (Key, (bool, Epoch, u64));
+
+/// A frame that the peer has not acknowledged yet.
+#[derive(Clone, Hash, Debug)]
+struct Flight {
+    number: u64,
+    /// The copies in it, in order.
+    copies: Vec<Sent>,
+    /// For how many ticks the frame has been in flight.
+    waited: u32,
+}
+
+/// The queue towards one peer.
+#[derive(Clone, Hash, Debug, Default)]
+pub struct Outbox {
+    /// The number of the last frame that had one.
+    number: u64,
+    /// Frames of the peer that we took in and have not acknowledged yet.
+    taken: VecDeque<Taken>,
+    /// Our frames that the peer has not acknowledged yet, the oldest first. The last one is in flight, unless it was given up.
+    flights: VecDeque<Flight>,
+    /// Whether the peer has acknowledged our frame, and this part has not sent another since. Other parts may wait for this
+    /// part.
+    expected: bool,
+    answers: VecDeque<Msg>,
+    /// The bytes of the answers.
+    answers_bytes: usize,
+    requests: VecDeque<Msg>,
+    /// The names of the messages in `requests`, so that none is queued twice.
+    asked: BTreeSet<Ask>,
+    /// Keys whose latest state the peer must get, and clients wait for that.
+    puts: Keys,
+    /// Keys whose latest state the peer must get, but no client waits: these copies heal the cluster.
+    heals: Keys,
+    bases: Bases,
+}
+
+impl Outbox {
+    /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are dropped: the peer asks again for
+    /// what still matters.
+    pub fn push(&mut self, msg: Msg, bytes_max: usize) {
+        if msg.is_answer() {
+            let bytes = msg.weight();
+            if self.answers.is_empty() || self.answers_bytes + bytes <= bytes_max {
+                self.answers_bytes += bytes;
+                self.answers.push_back(msg);
+            }
+        } else if Ask::of(&msg).is_none_or(|ask| self.asked.insert(ask)) {
+            self.requests.push_back(msg);
+        }
+    }
+
+    /// Notes that the peer must get the latest state of a key; `awaited`: a client waits for that.
+    pub fn copy(&mut self, key: &Key, awaited: bool) {
+        if awaited {
+            self.heals.remove(key);
+            self.puts.push(key);
+        } else if !self.puts.contains(key) {
+            self.heals.push(key);
+        }
+    }
+
+    /// How many keys are queued that no client waits for.
+    pub(super) fn heals(&self) -> usize {
+        self.heals.len()
+    }
+
+    /// Notes that a frame with these copies was sent, which the peer will acknowledge.
+    fn sent(&mut self, number: u64, copies: Vec<Sent>) {
+        if self.flights.len() == FRAMES_MAX {
+            self.flights.pop_front();
+        }
+        let waited = 0;
+        self.flights.push_back(Flight {
+            number,
+            copies,
+            waited,
+        });
+    }
+
+    /// Whether the next frame with requests or copies must wait for the last one.
+    fn is_in_flight(&self) -> bool {
+        let last = self.flights.back();
+        last.is_some_and(|flight| flight.waited < WAITED_MAX)
+    }
+
+    /// Whether other parts may wait until this part sends a frame or passes. The caller must do one of the two now.
+    pub fn was_expected(&mut self) -> bool {
+        std::mem::take(&mut self.expected)
+    }
+
+    /// Notes that the peer acknowledged a frame. Returns the copies in it. An acknowledgement may come after we gave up the
+    /// frame. It counts all the same, since the peer has the copies.
+    pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<Sent> {
+        self.expected = true;
+        let is_it = |flight: &Flight| flight.number == number || planted.has(Defect::AnyFrame);
+        let at = self.flights.iter().position(is_it);
+        let flight = at.and_then(|at| self.flights.remove(at));
+        flight.map(|flight| flight.copies).unwrap_or_default()
+    }
+
+    /// Notes which copies of a frame the peer keeps. None: it refuses some, or all.
+    pub(super) fn keep(&mut self, kept: Option<&[Sent]>) {
+        if self.bases.is_empty() {
+            return;
+        }
+        match kept {
+            Some(kept) => kept
+                .iter()
+                .for_each(|(key, (_, gen_, ver))| self.bases.keep(key, (*gen_, *ver))),
+            // Perhaps the peer has another version than we believe.
+            None => self.bases = Bases::default(),
+        }
+    }
+
+    /// Notes that we took in a frame of the peer, which we must acknowledge.
+    pub(super) fn owe_ack(&mut self, taken: Taken) {
+        if self.taken.len() == FRAMES_MAX {
+            self.taken.pop_front();
+        }
+        self.taken.push_back(taken);
+    }
+
+    /// Counts a tick. Returns whether we give up the frame in flight now: the peer dropped it because it lacked our view. Also
+    /// frees the memory of queues that were long and are empty now.
+    pub fn tick(&mut self) -> bool {
+        let was_in_flight = self.is_in_flight();
+        if was_in_flight && let Some(flight) = self.flights.back_mut() {
+            flight.waited += 1;
+        }
+        if !self.is_waiting() && self.answers.is_empty() {
+            *self = Self {
+                number: self.number,
+                taken: std::mem::take(&mut self.taken),
+                flights: std::mem::take(&mut self.flights),
+                bases: std::mem::take(&mut self.bases),
+                expected: self.expected,
+                ..Self::default()
+            };
+        }
+        was_in_flight && !self.is_in_flight()
+    }
+
+    /// Clears the outbox, since the peer is not connected. When it is connected again, the machine sends the messages again
+    /// that still matter.
+    pub fn disconnected(&mut self) {
+        *self = Self {
+            number: self.number,
+            ..Self::default()
+        };
+    }
+
+    /// Clears the queues: the view has changed, and copies in earlier frames are void. The machine sends the messages again
+    /// that still matter.
+    pub(super) fn clear(&mut self) {
+        for taken in &mut self.taken {
+            taken.copies = Copies::Void;
+        }
+        for flight in &mut self.flights {
+            flight.copies.clear();
+        }
+        self.answers.clear();
+        self.answers_bytes = 0;
+        self.requests.clear();
+        self.asked.clear();
+        self.puts = Keys::default();
+        self.heals = Keys::default();
+        self.bases = Bases::default();
+    }
+
+    /// Whether there is something to send now. With `may_ask`, this includes messages that the peer must acknowledge.
+    pub fn is_ready(&self, may_ask: bool) -> bool {
+        !self.taken.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
+    }
+
+    /// Whether requests or copies wait, and no frame is in flight.
+    pub fn would_ask(&self) -> bool {
+        self.is_waiting() && !self.is_in_flight()
+    }
+
+    /// Whether requests or copies wait.
+    fn is_waiting(&self) -> bool {
+        !self.requests.is_empty() || !self.puts.is_empty() || !self.heals.is_empty()
+    }
+
+    /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there is nothing to send.
+    pub fn fill(
+        &mut self,
+        peer: &NodeId,
+        machine: &Engine,
+        may_ask: bool,
+        frame: &mut impl FrameWriter,
+    ) -> Option<Head> {
+        while !frame.is_full()
+            && let Some(answer) = self.next_answer()
+        {
+            frame.push(&answer);
+        }
+        let mut number = 0;
+        if may_ask && !self.is_in_flight() && !frame.is_full() {
+            let answers = frame.len();
+            let copies = self.ask(peer, machine, frame);
+            if frame.len() > answers {
+                self.number += 1;
+                number = self.number;
+                self.sent(number, copies);
+            }
+        }
+        let taken = self.taken.pop_front();
+        (!frame.is_empty() || taken.is_some()).then(|| Head {
+            epoch: machine.epoch(),
+            number,
+            taken,
+        })
+    }
+
+    /// Fills a frame with requests, then with copies that clients wait for, then with some that heal the cluster. Returns the
+    /// copies.
+    fn ask(&mut self, peer: &NodeId, machine: &Engine, frame: &mut impl FrameWriter) -> Vec<Sent> {
+        let (mut copies, mut awaited, begun) = (Vec::new(), 0, frame.len());
+        while !frame.is_full()
+            && let Some(request) = self.next_request()
+        {
+            frame.push(&request);
+            awaited += 1;
+        }
+        let bases = &mut self.bases;
+        let mut copy = |frame: &mut _, key: Key| {
+            if let Some(copied) = machine.copy_of(&key, peer) {
+                match machine.patch_of((&key, peer), copied, bases) {
+                    Some(patch) => FrameWriter::push_copy(frame, &Msg::Patch(patch)),
+                    None => FrameWriter::copy(frame, &key, copied),
+                }
+                copies.push((key, (copied.is_hold, copied.gen_, copied.ver)));
+            }
+        };
+        while !frame.is_full() && !self.puts.is_empty() {
+            machine.prefetch(self.puts.ahead().take(PREFETCHED));
+            for _ in 0..PREFETCHED {
+                if frame.is_full() {
+                    break;
+                }
+                let Some(key) = self.puts.pop() else { break };
+                copy(frame, key);
+                awaited += 1;
+            }
+        }
+        let healing = frame.len();
+        let is_asked = machine.held_bytes() > 0;
+        let hurries = !machine.view().leaving.is_empty();
+        let Pace { count, bytes } = Pace::beside(awaited, healing - begun, is_asked, hurries);
+        for number in 0..count {
+            if number % PREFETCHED == 0 {
+                let ahead = self.heals.ahead();
+                machine.prefetch(ahead.take(PREFETCHED.min(count - number)));
+            }
+            let Some(key) = self.heals.pop() else { break };
+            copy(frame, key);
+            if frame.len() - healing >= bytes {
+                break;
+            }
+        }
+        copies
+    }
+
+    /// The next answer to send.
+    fn next_answer(&mut self) -> Option<Msg> {
+        let answer = self.answers.pop_front()?;
+        self.answers_bytes -= answer.weight();
+        Some(answer)
+    }
+
+    /// The next request to send.
+    fn next_request(&mut self) -> Option<Msg> {
+        let msg = self.requests.pop_front()?;
+        if let Some(ask) = Ask::of(&msg) {
+            self.asked.remove(&ask);
+        }
+        Some(msg)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::engine::Request;
+    use super::super::super::types::{Kind, RequestId};
+    use super::*;
+
+    fn put(name: &str) -> Sent {
+        (Key::new(Kind(1), name), (false, Epoch(1), 1))
+    }
+
+    fn acked(outbox: &mut Outbox, number: u64) -> Vec<Sent> {
+        outbox.acked(number, Planted::NONE)
+    }
+
+    #[test]
+    fn a_frame_that_was_given_up_counts_when_its_acknowledgement_comes() {
+        let mut outbox = Outbox::default();
+        outbox.sent(1, vec![put("a")]);
+        assert!((1..WAITED_MAX).all(|_| !outbox.tick()));
+        assert!(outbox.is_in_flight());
+        assert!(outbox.tick());
+        assert!(!outbox.is_in_flight() && !outbox.tick());
+        outbox.sent(2, vec![put("b")]);
+        assert!(outbox.is_in_flight());
+        assert_eq!(acked(&mut outbox, 1), [put("a")]);
+        assert_eq!(acked(&mut outbox, 1), []);
+        assert!(outbox.is_in_flight());
+        assert_eq!(acked(&mut outbox, 2), [put("b")]);
+        assert!(!outbox.is_in_flight());
+    }
+
+    #[test]
+    fn only_the_last_frames_are_remembered() {
+        let mut outbox = Outbox::default();
+        let frames = FRAMES_MAX as u64 + 1;
+        (1..=frames).for_each(|number| outbox.sent(number, vec![put("a")]));
+        assert_eq!(acked(&mut outbox, 1), []);
+        assert!((2..=frames).all(|number| acked(&mut outbox, number) == [put("a")]));
+    }
+
+    #[test]
+    fn what_a_client_waits_for_goes_before_what_heals() {
+        let key = |name: &str| Key::new(Kind(1), name);
+        let mut outbox = Outbox::default();
+        for name in ["a", "b", "c"] {
+            outbox.copy(&key(name), false);
+        }
+        outbox.copy(&key("b"), true);
+        outbox.copy(&key("b"), false);
+        outbox.copy(&key("d"), true);
+        let put = |outbox: &mut Outbox| outbox.puts.pop();
+        let heal = |outbox: &mut Outbox| outbox.heals.pop();
+        assert_eq!(put(&mut outbox), Some(key("b")));
+        assert_eq!(heal(&mut outbox), Some(key("a")));
+        assert_eq!(put(&mut outbox), Some(key("d")));
+        assert_eq!(heal(&mut outbox), Some(key("c")));
+        assert!(!outbox.is_ready(true));
+        assert_eq!((put(&mut outbox), heal(&mut outbox)), (None, None));
+    }
+
+    #[test]
+    fn a_request_that_is_tried_again_while_it_waits_is_queued_once_more_and_not_oftener() {
+        let mut outbox = Outbox::default();
+        let forward = |again| Msg::Forward {
+            key: Key::new(Kind(1), "a"),
+            token: 7,
+            request: Request {
+                id: Some(RequestId(1)),
+                payload: Default::default(),
+                again,
+                once: false,
+                span: 1,
+            },
+        };
+        for again in [false, true, true] {
+            outbox.push(forward(again), 0);
+        }
+        let queued: Vec<Msg> = std::iter::from_fn(|| outbox.next_request()).collect();
+        assert_eq!(queued, [forward(false), forward(true)]);
+        outbox.push(forward(true), 0);
+        assert_eq!(outbox.next_request(), Some(forward(true)));
+    }
+
+    #[test]
+    fn a_queue_that_was_long_gives_its_memory_back_when_nothing_waits() {
+        let mut outbox = Outbox::default();
+        let key = |number: usize| Key::new(Kind(1), number.to_string());
+        (0..1_000).for_each(|number| outbox.copy(&key(number), true));
+        outbox.tick();
+        assert!(!outbox.puts.is_empty());
+        while outbox.puts.pop().is_some() {}
+        outbox.sent(1, vec![put("a")]);
+        outbox.tick();
+        assert_eq!(outbox.asked.len() + outbox.requests.capacity(), 0);
+        assert_eq!(acked(&mut outbox, 1), [put("a")]);
+    }
+
+    #[test]
+    fn what_was_sent_or_taken_in_under_another_view_counts_for_nothing() {
+        let mut outbox = Outbox::default();
+        outbox.sent(1, vec![put("a")]);
+        let copies = Copies::Kept { except: Vec::new() };
+        outbox.owe_ack(Taken { number: 7, copies });
+        outbox.clear();
+        assert_eq!(acked(&mut outbox, 1), []);
+        assert!(!outbox.is_in_flight());
+        let copies = Copies::Void;
+        assert_eq!(outbox.taken.pop_front(), Some(Taken { number: 7, copies }));
+    }
+}
