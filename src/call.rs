@@ -25,7 +25,8 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{Key, KeyRef, NodeName, RequestId};
+use crate::protocol::part::{Cast, requests};
+use crate::protocol::types::{Key, KeyRef, RequestId};
 use crate::sync::lock;
 
 pub use id::CallId;
@@ -39,10 +40,7 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-/// Handle the call that the server wanted to get by now. The time follows.
-const TIMER: u8 = 3;
-/// Say which version the state has, and tell a node of the next change. The node's name follows.
-const WATCH: u8 = 4;
+// 3 and 4 are the requests that a part knows: see `protocol/part/requests.rs`.
 /// Say at once for whom the handler waits: see [`Question`].
 const WHOM: u8 = 5;
 
@@ -93,7 +91,7 @@ pub(crate) enum Operation<'a> {
     Timer(u64),
     /// Say for whom the handler waits. A busy server answers at once: see [`Question`].
     Whom,
-    /// Say which version the state has. The part tells the node that asked of the next change: see [`watcher`].
+    /// Say which version the state has. The part tells the node that asked of the next change: see [`requests::watcher`].
     Version,
 }
 
@@ -108,10 +106,9 @@ impl<'a> Operation<'a> {
                 Self::Call { waiting, call }
             }
             DELETE => Self::Delete,
-            WATCH => Self::Version,
+            requests::WATCH => Self::Version,
             WHOM => Self::Whom,
-            TIMER => Self::Timer(u64::from_le_bytes(rest.try_into().ok()?)),
-            _ => return None,
+            _ => Self::Timer(requests::time_of(asked)?),
         })
     }
 }
@@ -189,12 +186,6 @@ pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u6
     request_of(payload.into(), once.is_some())
 }
 
-/// The request to handle the call that a server wanted to get by `now`.
-pub(crate) fn timer(now: u64) -> Request {
-    let [a, b, c, d, e, f, g, h] = now.to_le_bytes();
-    request_of(Blob::from(&[TIMER, a, b, c, d, e, f, g, h]), false)
-}
-
 /// The request with an encoded call, under an id of its client.
 pub(crate) fn of_encoded(once: RequestId, call: &[u8]) -> Request {
     let payload = [&<[u8; 16]>::from(once)[..], &[CALL], call].concat();
@@ -233,27 +224,10 @@ impl Question {
     }
 }
 
-/// The request for the version of a server. `node` wants to hear of the next change.
-pub(crate) fn watch(node: &NodeName) -> Request {
-    let payload = [&[WATCH], node.as_str().as_bytes()].concat();
-    request_of(payload.into(), false)
-}
-
-/// The node that wants to hear of the next change of the server that gets this request.
-pub(crate) fn watcher(request: &Request) -> Option<NodeName> {
-    match request.call() {
-        [WATCH, name @ ..] => Some(NodeName::new(str::from_utf8(name).ok()?)),
-        _ => None,
-    }
-}
-
 fn request_of(payload: Blob, once: bool) -> Request {
     Request {
-        id: None,
-        payload,
         once,
-        again: false,
-        span: 0,
+        ..requests::plain(payload)
     }
 }
 
@@ -319,12 +293,6 @@ impl Asked {
             Self::Later(outcome) => outcome.await,
         }
     }
-}
-
-/// A call that nobody waits for.
-pub(crate) struct Cast {
-    pub(crate) key: Key,
-    pub(crate) request: Request,
 }
 
 /// What a handler shares with the servers that it calls. It outlives the handler if the application keeps such a server.
@@ -411,6 +379,8 @@ impl fmt::Debug for Handler {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::part::requests::{timer, watch, watcher};
+    use crate::protocol::types::NodeName;
 
     #[test]
     fn a_request_says_what_is_asked_and_who_waits() {

@@ -1,7 +1,6 @@
 //! How the states, calls and answers of server types are written: in MessagePack, with the names of their fields. So all
 //! attributes of serde work, and a release may add fields. The messages between nodes have another encoding: see `wire.rs`.
 
-use std::cell::Cell;
 use std::fmt::{self, Write};
 
 use rmp_serde::{Deserializer, Serializer};
@@ -9,16 +8,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::protocol::blob::Blob;
+use crate::protocol::blob::{self, Blob};
 
-/// The largest state, call or answer, in bytes. MessagePack writes a number in 1 to 9 bytes, and a name as it is.
-pub const VALUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The largest state, call or answer, in bytes: 4 MiB. MessagePack writes a number in 1 to 9 bytes, and a name as it is.
+pub const VALUE_BYTES_MAX: usize = blob::VALUE_BYTES_MAX;
 
 /// The most arrays and maps within each other. An element of a `Vec` of structs is two levels down.
 const DEPTH_MAX: usize = 128;
-
-/// The largest buffer that a thread keeps for the next value.
-const BUFFER_MAX: usize = 64 * 1024;
 
 /// No value in MessagePack begins with this byte. Before a state, it says that the version of the state follows.
 const VERSIONED: u8 = 0xc1;
@@ -26,38 +22,11 @@ const VERSIONED: u8 = 0xc1;
 /// The header of 16 bytes in MessagePack. A number of 128 bits has it, too.
 const WIDE: [u8; 2] = [0xc4, 16];
 
-thread_local! {
-    static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
-
 /// Collects the bytes that `write` appends, within [`VALUE_BYTES_MAX`].
 pub(crate) fn collect(
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
 ) -> Result<Blob, String> {
-    collect_within(VALUE_BYTES_MAX, write)
-}
-
-/// Collects the bytes that `write` appends, if there are no more than `bytes_max`.
-pub(crate) fn collect_within(
-    bytes_max: usize,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Blob, String> {
-    // `write` may run code of the application that encodes something itself. That code gets an empty buffer of its own.
-    let mut buffer = BUFFER.take();
-    let written = write(&mut buffer).and_then(|()| check_length(buffer.len(), bytes_max));
-    let written = written.map(|()| Blob::from(&buffer[..]));
-    buffer.clear();
-    buffer.shrink_to(BUFFER_MAX);
-    BUFFER.set(buffer);
-    written
-}
-
-/// Checks a length against its limit.
-pub(crate) fn check_length(len: usize, bytes_max: usize) -> Result<(), String> {
-    if len > bytes_max {
-        return Err(format!("{len} bytes, and the limit is {bytes_max}"));
-    }
-    Ok(())
+    blob::collect_within(VALUE_BYTES_MAX, write)
 }
 
 /// Appends a value. After an error, a part of it may be there.

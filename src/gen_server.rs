@@ -15,12 +15,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use siphasher::sip128::{Hasher128, SipHasher13};
 use smol_str::SmolStr;
 
-use crate::call::{self, CallId, Calls, Cast, Handler, Version, Waiting};
+use crate::call::{self, CallId, Calls, Handler, Version, Waiting};
 use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
+use crate::protocol::part::{Cast, NewTimer};
 use crate::protocol::snapshot::Timer;
 use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
 use crate::supervisor::Restart;
@@ -218,16 +219,6 @@ pub struct Context<G> {
     deletes: AtomicBool,
     timer: Mutex<NewTimer>,
     of: PhantomData<fn(G)>,
-}
-
-/// What a handler does to the timer of its server.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) enum NewTimer {
-    /// The handler leaves it as it is.
-    #[default]
-    Same,
-    /// The handler sets another one, or none.
-    Is(Option<Box<Timer<Blob>>>),
 }
 
 impl<G: GenServer> Context<G> {

@@ -53,7 +53,6 @@ use crate::protocol::types::{
     ClusterId, Hosts, Key, KeyRef, Kind, Member, Millis, NodeId, NodeName, set_table_secret,
 };
 use crate::protocol::view::View;
-use crate::wire;
 
 /// Starts a node: its configuration, and the server types that it can host.
 pub struct NodeBuilder {
@@ -635,7 +634,7 @@ impl Node {
     /// How many actors this node has, owned or copied; see [`Config::actors_max`].
     pub fn actors(&self) -> usize {
         let parts = self.shared.parts.iter();
-        parts.map(|part| part.players.load(Ordering::Relaxed)).sum()
+        parts.map(|part| part.servers.load(Ordering::Relaxed)).sum()
     }
 
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops before, this never returns (see
@@ -986,7 +985,7 @@ fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::Stat
         if data.is_empty() {
             continue;
         }
-        let snapshot: Snapshot = wire::decode(&data).map_err(CallError::Codec)?;
+        let snapshot = Snapshot::decode(&data).map_err(CallError::Codec)?;
         // An actor that was deleted, or of which no call has succeeded, has no state.
         let Some(state) = snapshot.content.state() else {
             continue;

@@ -33,18 +33,16 @@
 //! The release after that may drop the old way. Then it also raises the oldest version in `wire/versions.rs`, and deletes the records of
 //! the releases that it no longer understands.
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::config::WAITING_BYTES_MIN;
-use crate::encoding::{self, VALUE_BYTES_MAX};
+use crate::encoding::VALUE_BYTES_MAX;
 use crate::protocol::PARTS;
-use crate::protocol::blob::{Blob, Raw};
+use crate::protocol::blob::Raw;
 use crate::protocol::engine::{Copied, Msg};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::members;
 use crate::protocol::part::{Copies, FrameWriter, Head, Read, Taken};
-use crate::protocol::ring::RING_BYTES_MAX;
 use crate::protocol::types::{ClusterId, Epoch, Key, KeyRef, Kind};
 
 #[cfg(test)]
@@ -55,10 +53,6 @@ pub(crate) use versions::{Release, TooFarApart, VERSION};
 
 /// The largest control message.
 const CONTROL_BYTES_MAX: usize = 1024 * 1024;
-
-/// The largest backup: a state, the call of a timer, a long reply, and the short replies and ids that a server remembers. It is
-/// below the longest frame of the transport.
-const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
 
 // One part has room for a call and a reply of the largest size, beside the share of parked messages.
 const _: () = assert!(WAITING_BYTES_MIN >= PARTS * 4 * VALUE_BYTES_MAX);
@@ -192,7 +186,7 @@ impl Frame {
     }
 }
 
-/// Reads a frame: the sender's cluster, the frame's head, and its messages up to the end or the first defect.
+/// Reads a frame. Its messages go up to its end, or to the first defect.
 pub(crate) fn read_frame(bytes: &[u8]) -> Result<(ClusterId, Head, Messages<'_>), DecodeError> {
     let mut rest = check_version(bytes)?;
     let header = growing::next(&mut rest).ok_or(DecodeError::Malformed)?;
@@ -285,21 +279,4 @@ fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
 
 fn append<T: Serialize>(value: &T, about: usize, to: &mut Vec<u8>) {
     growing::with_length(to, about, |to| growing::write(value, to)).expect(OURS);
-}
-
-/// Whether a backup of that length is within [`BACKUP_BYTES_MAX`].
-pub(crate) fn check_length(len: usize) -> Result<(), String> {
-    encoding::check_length(len, BACKUP_BYTES_MAX)
-}
-
-/// Encodes a backup, within [`BACKUP_BYTES_MAX`].
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Blob, String> {
-    encoding::collect_within(BACKUP_BYTES_MAX, |to| {
-        growing::write(value, to).map_err(|error| format!("it cannot be written: {error}"))
-    })
-}
-
-/// Decodes a backup.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    growing::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
 }

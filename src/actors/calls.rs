@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::panics::caught;
 use crate::protocol::engine::{Answer, Located, Page};
+use crate::protocol::part::TICK_MS;
 use crate::protocol::types::Key;
 
 use super::load::{Load, Waits};
@@ -44,10 +45,10 @@ impl Client {
 }
 
 /// The time between two ticks of a part's clock.
-pub(super) const TICK: Duration = Duration::from_millis(100);
+pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// Converts a time to ticks, rounded up.
-fn in_ticks(time: Duration) -> u32 {
+pub(super) fn in_ticks(time: Duration) -> u32 {
     let ticks = time.as_millis().div_ceil(TICK.as_millis());
     // Differences of ticks must stay comparable when the clock wraps around.
     u32::try_from(ticks).unwrap_or(u32::MAX).min(u32::MAX / 2)
@@ -81,11 +82,11 @@ pub(crate) enum Refused {
 
 /// The client's end of a call.
 pub(crate) enum Reply {
-    /// The player has answered.
+    /// The server has answered.
     Now(Answer),
     /// The part will answer. It gives up a client that has waited too long.
     Later(Wait<Answer>),
-    /// The player's handler waits for something, and the part sets it no time limit. So the client must limit its own wait.
+    /// The server's handler waits for something, and the part sets it no time limit. So the client must limit its own wait.
     FromHandler(Wait<Answer>),
 }
 
@@ -110,7 +111,7 @@ impl<T> Wait<T> {
     }
 }
 
-/// The ports of the clients whose calls the machine has, by token. The machine knows a client by its token alone. If a port is
+/// The ports of the clients whose calls the part has, by token. The part knows a client by its token alone. If a port is
 /// dropped, its client learns that the outcome is unknown.
 #[derive(Default)]
 pub(super) struct Ports {
@@ -124,7 +125,7 @@ pub(super) struct Ports {
 struct Entry {
     serial: u32,
     since: u32,
-    /// The key under which the machine has the call, to cancel it there. None if the player has already handled the call.
+    /// The key under which the part has the call, to cancel it there. None if the server has already handled the call.
     key: Option<Key>,
     port: Port,
 }
@@ -151,7 +152,7 @@ impl Ports {
     }
 
     /// Advances the clock by one tick. Gives up the clients that have waited too long: those that called an actor have a patience
-    /// of their own. Returns the tokens and keys of the calls that the machine must cancel.
+    /// of their own. Returns the tokens and keys of the calls that the part must cancel.
     pub(super) fn tick(&mut self, patience: Duration) -> Vec<(u64, Key)> {
         let patience = in_ticks(patience);
         let mut late = Vec::new();
@@ -173,8 +174,9 @@ impl Ports {
     }
 }
 
+/// The highest bit stays free: such tokens are the part's own.
 fn token_of(serial: u32, place: usize) -> u64 {
-    u64::from(serial) << 32 | place as u64
+    u64::from(serial & u32::MAX >> 1) << 32 | place as u64
 }
 
 #[cfg(test)]
@@ -210,8 +212,8 @@ mod tests {
     fn who_has_waited_too_long_is_given_up_with_its_call() {
         let mut ports = Ports::default();
         let key = Key::new(Kind(1), "a");
-        let (port_of_machine, mut late) = port();
-        let token = ports.add(Some(key.clone()), port_of_machine);
+        let (port_of_part, mut late) = port();
+        let token = ports.add(Some(key.clone()), port_of_part);
         let (port_of_handled, mut late_too) = port();
         ports.add(None, port_of_handled);
         let (port, mut patient) = oneshot::channel();

@@ -9,11 +9,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use crate::call::Version;
+use crate::protocol::part::ASKED_AGAIN_MS;
 use crate::protocol::types::Key;
 use crate::sync::lock;
 
 /// The longest time until a version is asked for again.
-pub(super) const ASKED_AGAIN: Duration = Duration::from_secs(5);
+pub(super) const ASKED_AGAIN: Duration = Duration::from_millis(ASKED_AGAIN_MS);
 
 /// The actors whose changes clients of this node wait for.
 #[derive(Default)]

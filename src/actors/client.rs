@@ -15,6 +15,7 @@ use crate::log::warn;
 use crate::protocol::PARTS;
 use crate::protocol::engine::{Answer, Located, Page, Request};
 use crate::protocol::members::Status;
+use crate::protocol::part::requests;
 use crate::protocol::types::{Key, KeyRef, Kind};
 
 use super::calls::{Client, Refused, Reply, Wait};
@@ -22,7 +23,7 @@ use super::changes::{ASKED_AGAIN, Followed};
 use super::circles;
 use super::condemned;
 use super::messages::ToPart;
-use super::part::Part;
+use super::part::PartHandle;
 use super::shared::Shared;
 
 /// The pause after a question for a version that failed.
@@ -36,7 +37,7 @@ pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
 
 impl Shared {
     /// The part of that number, if this node serves.
-    fn part_that_serves(&self, part: usize) -> Result<&Part, CallError> {
+    fn part_that_serves(&self, part: usize) -> Result<&PartHandle, CallError> {
         if self.leaving.load(Ordering::Acquire) {
             return Err(CallError::Leaving);
         }
@@ -61,7 +62,7 @@ impl Shared {
     /// Waits for what a part was asked to find.
     async fn found<T>(
         &self,
-        part: &Part,
+        part: &PartHandle,
         asked: Result<Wait<Result<T, Answer>>, Refused>,
     ) -> Result<T, CallError> {
         match asked.map_err(refused)?.answer().await {
@@ -149,11 +150,11 @@ impl Calls for NodeCalls {
     ) -> BoxFuture<'static, Result<(), CallError>> {
         let part = &self.shared.parts[part_of(key)];
         let (port, backed_up) = oneshot::channel();
-        let player = part.residents.get(key);
-        let player = player.map(|player| Arc::clone(player.instance()));
-        if let Some(player) = player.filter(|it| it.gen_.0 == version.generation) {
+        let server = part.residents.get(key);
+        let server = server.map(|server| Arc::clone(server.instance()));
+        if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
             let ver = version.number;
-            part.inbox.push(ToPart::Backed { player, ver, port });
+            part.inbox.push(ToPart::Backed { server, ver, port });
         }
         let patience = patience.unwrap_or(self.shared.config.call_timeout);
         Box::pin(async move {
@@ -273,13 +274,13 @@ async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
 async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     let asked = node
         .calls
-        .ask(key.borrowed(), call::watch(&node.name), None)?;
+        .ask(key.borrowed(), requests::watch(&node.name), None)?;
     let answer = asked.outcome().await?;
     encoding::read(call::read_outcome(&answer)?).map_err(CallError::Answer)
 }
 
 /// The error for a client that got no answer: the part has ended, or the client has waited too long.
-fn unanswered(part: &Part, patience: Duration) -> CallError {
+fn unanswered(part: &PartHandle, patience: Duration) -> CallError {
     if part.inbox.is_closed() {
         return CallError::Lost;
     }

@@ -59,6 +59,7 @@ mod tests {
 
     use super::*;
     use crate::call;
+    use crate::protocol::part::requests;
 
     #[test]
     fn the_report_names_the_server_the_nodes_and_the_call_but_not_its_contents() {
@@ -94,7 +95,7 @@ mod tests {
         assert_eq!(long, "the call 'AVariantWhoseNameIsLongerThanOthers'");
         let add = call::request(None, &[], &Add(5)).expect("it is written");
         assert_eq!(reason(add), "this call");
-        assert_eq!(reason(call::timer(5)), "the call of its timer");
+        assert_eq!(reason(requests::timer(5)), "the call of its timer");
         assert_eq!(reason(call::delete()), "this request");
     }
 }

@@ -1,4 +1,4 @@
-//! A registered server type: whatever its state and calls are, the node can start players of it.
+//! A registered server type: whatever its state and calls are, the node can start servers of it.
 
 use std::sync::Arc;
 
@@ -9,26 +9,26 @@ use crate::protocol::blob::Blob;
 use crate::supervisor::Restart;
 
 use super::instance::Instance;
-use super::part::Part;
-use super::player::{Hosting, Player};
-use super::player_slot::PlayerSlot;
+use super::part::PartHandle;
 use super::residents::Resident;
+use super::server::{AwakeServer, Hosting};
+use super::server_slot::ServerSlot;
 
 /// A server type.
 pub(crate) trait ServerType: Send + Sync {
     /// Its name.
     fn name(&self) -> &'static str;
-    /// When its players are restarted.
+    /// When its servers are restarted.
     fn restart(&self) -> Restart;
-    /// Starts a player.
+    /// Starts a server.
     fn start(&self, start: Start) -> Arc<dyn Resident>;
 }
 
-/// The arguments for the start of a player.
+/// The arguments for the start of a server.
 pub(crate) struct Start {
     pub(crate) instance: Arc<Instance>,
-    pub(crate) part: Arc<Part>,
-    /// The encoded backup of the player; empty for a new one.
+    pub(crate) part: Arc<PartHandle>,
+    /// The encoded backup of the server; empty for a new one.
     pub(crate) data: Blob,
     /// The version of `data`.
     pub(crate) ver: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Hosted<G: GenServer> {
     hosting: Arc<Hosting<G>>,
     /// Read once, at the registration, so that the supervisor does not run user code.
     restart: Restart,
-    /// Whether its players have no ractor actors of their own.
+    /// Whether its servers have no ractor actors of their own.
     is_shared: bool,
 }
 
@@ -65,8 +65,8 @@ impl<G: GenServer> ServerType for Hosted<G> {
     }
 
     fn start(&self, start: Start) -> Arc<dyn Resident> {
-        let player = Player::new(Arc::clone(&self.hosting), start.data, start.ver);
+        let server = AwakeServer::new(Arc::clone(&self.hosting), start.data, start.ver);
         let supervisor = (!self.is_shared).then_some(start.supervisor);
-        PlayerSlot::start(start.instance, start.part, player, supervisor)
+        ServerSlot::start(start.instance, start.part, server, supervisor)
     }
 }

@@ -1,5 +1,5 @@
-//! Finds the players that have had no call for long. A player's last use is one number, written when the player has handled a
-//! request. A wheel of buckets finds the players whose idle time is over, without looking at the others: each player is looked
+//! Finds the servers that have had no call for long. A server's last use is one number, written when the server has handled a
+//! request. A wheel of buckets finds the servers whose idle time is over, without looking at the others: each server is looked
 //! at once per idle time, however often it is used.
 //!
 //! ```text
@@ -8,17 +8,17 @@
 //!                                  ▼
 //!                   used since? ──▶ a later bucket        not used: to rest
 //! ```
-//! The wheel holds keys, each at most once. A player that has ended leaves only its key there, which its successor takes over.
+//! The wheel holds keys, each at most once. A server that has ended leaves only its key there, which its successor takes over.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use crate::protocol::types::Key;
 
-/// How many buckets the idle time is divided into. A player goes to rest at most one bucket later than it could.
+/// How many buckets the idle time is divided into. A server goes to rest at most one bucket later than it could.
 const BUCKETS: u32 = 64;
 
-/// The most players that are looked at in one go. Many players may have started together, and must not stop the part.
+/// The most servers that are looked at in one go. Many servers may have started together, and must not stop the part.
 const DUE_MAX: usize = 1_000;
 
 /// A reading of a wheel's clock: how many buckets have gone by.
@@ -33,12 +33,12 @@ pub(super) struct Idle {
     /// The first bucket is that of the turn `reached`.
     buckets: VecDeque<Vec<Key>>,
     reached: Turn,
-    /// Keys in the buckets that have no player now.
+    /// Keys in the buckets that have no server now.
     ended: HashSet<Key>,
 }
 
 impl Idle {
-    /// A wheel for an idle time. With zero, no player is ever idle for too long.
+    /// A wheel for an idle time. With zero, no server is ever idle for too long.
     pub(super) fn new(idle: Duration, start: Instant) -> Self {
         let idle = if idle.is_zero() { Duration::MAX } else { idle };
         let step = (idle / BUCKETS).max(Duration::from_millis(1));
@@ -57,30 +57,30 @@ impl Idle {
         self.now
     }
 
-    /// Notes that a player has started: its key becomes due when its idle time is over.
+    /// Notes that a server has started: its key becomes due when its idle time is over.
     pub(super) fn started(&mut self, key: &Key) {
         if !self.ended.remove(key) {
             self.watch(key.clone(), self.now);
         }
     }
 
-    /// Notes that a player has ended. Its key stays in the wheel: the part may still own the player's state.
+    /// Notes that a server has ended. Its key stays in the wheel: the part may still own the server's state.
     pub(super) fn ended(&mut self, key: &Key) {
         self.ended.insert(key.clone());
     }
 
-    /// Notes that the player of a due key rests, so that the key is not looked at again.
+    /// Notes that the server of a due key rests, so that the key is not looked at again.
     pub(super) fn rests(&mut self, key: &Key) {
         self.ended.remove(key);
     }
 
-    /// Forgets all keys: there are no players any more.
+    /// Forgets all keys: there are no servers any more.
     pub(super) fn clear(&mut self) {
         self.buckets.clear();
         self.ended.clear();
     }
 
-    /// Puts a due key back into the wheel, for when its player's idle time is over, counted from `used`.
+    /// Puts a due key back into the wheel, for when its server's idle time is over, counted from `used`.
     pub(super) fn watch(&mut self, key: Key, used: Turn) {
         // One more, since the bucket of `used` has begun already.
         let due = used + Turn::from(BUCKETS) + 1;
@@ -93,8 +93,8 @@ impl Idle {
         self.buckets[at].push(key);
     }
 
-    /// Puts back a key whose player could not go to rest. It is due again after an eighth of the idle time. If it was looked at
-    /// `early`, it is due after the whole idle time: other players go to rest first.
+    /// Puts back a key whose server could not go to rest. It is due again after an eighth of the idle time. If it was looked at
+    /// `early`, it is due after the whole idle time: other servers go to rest first.
     pub(super) fn retry(&mut self, key: Key, early: bool) {
         let waited = if early { 0 } else { BUCKETS - BUCKETS / 8 };
         self.watch(key, self.now.saturating_sub(Turn::from(waited)));
@@ -138,7 +138,7 @@ impl Idle {
         keys
     }
 
-    /// Whether a player that was last used at `used` has been idle for the whole idle time.
+    /// Whether a server that was last used at `used` has been idle for the whole idle time.
     pub(super) fn is_over(&self, used: Turn) -> bool {
         self.now > used + Turn::from(BUCKETS)
     }
@@ -151,8 +151,8 @@ mod tests {
 
     const IDLE: Duration = Duration::from_millis(640);
 
-    fn key(player: u64) -> Key {
-        Key::new(Kind(1), player.to_string())
+    fn key(server: u64) -> Key {
+        Key::new(Kind(1), server.to_string())
     }
 
     fn due(idle: &mut Idle, start: Instant, at_ms: u64) -> Vec<Key> {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_player_is_looked_at_when_its_time_is_over_and_not_before() {
+    fn a_server_is_looked_at_when_its_time_is_over_and_not_before() {
         let start = Instant::now();
         let mut idle = Idle::new(IDLE, start);
         idle.started(&key(1));
@@ -201,7 +201,7 @@ mod tests {
         let start = Instant::now();
         let mut idle = Idle::new(IDLE, start);
         let many = DUE_MAX as u64 * 2 + 500;
-        (0..many).for_each(|player| idle.started(&key(player)));
+        (0..many).for_each(|server| idle.started(&key(server)));
         let mut lots = Vec::new();
         let mut seen = HashSet::new();
         for at in [10_000, 10_001, 10_002, 10_003] {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_looked_at_once_however_often_its_player_ends() {
+    fn a_key_is_looked_at_once_however_often_its_server_ends() {
         let start = Instant::now();
         let mut idle = Idle::new(IDLE, start);
         for _ in 0..100 {
@@ -234,7 +234,7 @@ mod tests {
         let mut idle = Idle::new(IDLE, start);
         idle.started(&key(1));
         due(&mut idle, start, 300);
-        (2..5).for_each(|player| idle.started(&key(player)));
+        (2..5).for_each(|server| idle.started(&key(server)));
         assert_eq!(idle.first(1), [key(1)]);
         assert_eq!(idle.first(2).len(), 2);
         assert_eq!(idle.first(5).len(), 1);

@@ -52,7 +52,7 @@ impl<T> Inbox<T> {
     }
 
     /// Adds an item, and wakes the actor. The inbox has no limit of its own, but its senders have: only so many clients may
-    /// wait, a link is not read while too many of its bytes are unhandled, and players handle no more calls while too many
+    /// wait, a link is not read while too many of its bytes are unhandled, and servers handle no more calls while too many
     /// outcomes wait.
     pub(crate) fn push(&self, item: T) {
         self.put(item);

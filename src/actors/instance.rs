@@ -1,4 +1,4 @@
-//! One life of a player on this node, from its start to its crash, its rest or its move: the data that the player, its part and
+//! One life of a server on this node, from its start to its crash, its rest or its move: the data that the server, its part and
 //! its clients share.
 
 use std::sync::Mutex;
@@ -11,13 +11,13 @@ use crate::sync::lock;
 use super::idle::Turn;
 use super::lease::Lease;
 
-/// One life of a player on this node. Once it has ended, the part discards the outcomes of its calls.
+/// One life of a server on this node. Once it has ended, the part discards the outcomes of its calls.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) key: Key,
     /// The owner's generation.
     pub(crate) gen_: Epoch,
-    /// When the player was started, or handled a call last.
+    /// When the server was started, or handled a call last.
     used: AtomicU64,
     /// The version that all keepers have, and the view in which they are the keepers.
     backed_up: Mutex<Option<(ClusterId, Epoch, u64)>>,
@@ -38,7 +38,12 @@ impl Instance {
         }
     }
 
-    /// Notes that the player is used now.
+    /// The key and the generation, by which the part knows the server.
+    pub(super) fn name(&self) -> (Key, Epoch) {
+        (self.key.clone(), self.gen_)
+    }
+
+    /// Notes that the server is used now.
     pub(super) fn set_used(&self, now: Turn) {
         // Usually the value is set already, and a write would take the cache line from the part's thread.
         if self.used() != now {
@@ -46,23 +51,23 @@ impl Instance {
         }
     }
 
-    /// When the player was used last.
+    /// When the server was used last.
     pub(super) fn used(&self) -> Turn {
         self.used.load(Relaxed)
     }
 
-    /// Notes that the player could not come up. Must be called before the player ends for this reason.
+    /// Notes that the server could not come up. Must be called before the server ends for this reason.
     pub(super) fn set_unfit(&self) {
         self.is_unfit.store(true, Relaxed);
     }
 
-    /// Whether the player ended because it could not come up.
+    /// Whether the server ended because it could not come up.
     pub(super) fn is_unfit(&self) -> bool {
         self.is_unfit.load(Relaxed)
     }
 
-    /// Ends the instance: the player answers no reads by itself from now on. The part does this before another node can learn
-    /// that it may own the player.
+    /// Ends the instance: the server answers no reads by itself from now on. The part does this before another node can learn
+    /// that it may own the server.
     pub(super) fn end(&self) {
         self.has_ended.store(true, Relaxed);
         *lock(&self.backed_up) = None;
@@ -78,7 +83,7 @@ impl Instance {
         *lock(&self.backed_up) = Some((view.cluster, view.epoch, ver));
     }
 
-    /// Whether the player may answer a read of this version by itself: all keepers must have the version, and this node the
+    /// Whether the server may answer a read of this version by itself: all keepers must have the version, and this node the
     /// lease of the view in which they are the keepers. Both conditions held at one moment while the client waited, and at that
     /// moment the answer was correct.
     pub(super) fn may_answer(&self, ver: u64, lease: &Lease) -> bool {

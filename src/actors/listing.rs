@@ -23,8 +23,8 @@ pub(super) struct Listing {
 
 impl Listing {
     /// Begins a list of the actors of that kind. Collects all their keys at once.
-    pub(super) fn begin(machine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
-        let keys = machine.owned_keys().filter(|key| key.kind() == kind);
+    pub(super) fn begin(engine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
+        let keys = engine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
         Self {
             found: Vec::with_capacity(keys.len()),
@@ -34,16 +34,16 @@ impl Listing {
     }
 
     /// Looks up the next keys. Returns None when the list is complete and sent, or when nobody waits for it.
-    pub(super) fn go_on(mut self, machine: &Engine) -> Option<Self> {
+    pub(super) fn go_on(mut self, engine: &Engine) -> Option<Self> {
         if self.port.is_closed() {
             return None;
         }
-        machine.prefetch(self.keys.as_slice().iter().take(AT_ONCE).map(Key::borrowed));
+        engine.prefetch(self.keys.as_slice().iter().take(AT_ONCE).map(Key::borrowed));
         for key in self.keys.by_ref().take(AT_ONCE) {
             // The actor may live elsewhere by now.
-            if let Some((_, ver, data)) = machine.owned_state(&key) {
+            if let Some((_, ver, data)) = engine.owned_state(&key) {
                 let data = data.clone();
-                let keepers = machine.keepers_of(&key).into_iter().flatten().cloned();
+                let keepers = engine.keepers_of(&key).into_iter().flatten().cloned();
                 let keepers = keepers.collect();
                 self.found.push((key, data, ver, keepers));
             }

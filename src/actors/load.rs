@@ -1,7 +1,7 @@
 //! Counts the clients, calls and outcomes that wait in one part of the key space, and decides whether one more call may wait.
 //!
 //! ```text
-//!   client ── Waits ──▶ inbox (Queued) ──▶ machine (held) ──▶ player ── room ──▶ inbox (outcomes)
+//!   client ── Waits ──▶ inbox (Queued) ──▶ machine (held) ──▶ server ── room ──▶ inbox (outcomes)
 //! ```
 //! The machine itself limits the bytes that it holds. This file limits the calls and outcomes that wait in front of the
 //! machine.
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 
-/// Outcomes may use `bytes_max / OUTCOMES_SHARE` bytes. Beyond that, players handle no more calls.
+/// Outcomes may use `bytes_max / OUTCOMES_SHARE` bytes. Beyond that, servers handle no more calls.
 const OUTCOMES_SHARE: usize = 4;
 
 /// The counts and limits of one part.
@@ -27,7 +27,7 @@ pub(crate) struct Load {
     held: AtomicUsize,
     /// Bytes of states and replies that the machine has not seen yet.
     outcomes: AtomicUsize,
-    /// Tells players that outcomes were taken.
+    /// Tells servers that outcomes were taken.
     taken: Notify,
 }
 
@@ -100,12 +100,12 @@ impl Load {
         self.held.store(bytes, Relaxed);
     }
 
-    /// Whether players may handle more calls.
+    /// Whether servers may handle more calls.
     pub(crate) fn has_room(&self) -> bool {
         self.outcomes.load(Relaxed) < self.bytes_max / OUTCOMES_SHARE
     }
 
-    /// Waits until players may handle more calls.
+    /// Waits until servers may handle more calls.
     pub(crate) async fn room(&self) {
         while !self.has_room() {
             let taken = self.taken.notified();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_player_waits_until_outcomes_are_taken() {
+    fn a_server_waits_until_outcomes_are_taken() {
         let load = Load::new(100, 1);
         assert!(load.room().now_or_never().is_some());
         load.add_outcome(30);

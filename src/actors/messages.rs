@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::call::Cast;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::members::Failure;
+use crate::protocol::part::Cast;
 use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -34,37 +34,37 @@ pub(crate) enum ToPart {
     },
     /// A client lists the keys of a kind whose hashes are `from` or greater.
     Keys { port: Port, kind: Kind, from: u64 },
-    /// A player has handled the oldest call in its queue.
-    Ran { player: Arc<Instance>, ran: Ran },
-    /// A player has answered a call in its queue before its turn.
+    /// A server has handled the oldest call in its queue.
+    Ran { server: Arc<Instance>, ran: Ran },
+    /// A server has answered a call in its queue before its turn.
     Early {
-        player: Arc<Instance>,
+        server: Arc<Instance>,
         request: Request,
         reply: Blob,
     },
-    /// A player has handled a call that a client of this node made directly, not through the part.
+    /// A server has handled a call that a client of this node made directly, not through the part.
     Served {
-        player: Arc<Instance>,
+        server: Arc<Instance>,
         port: Port,
         request: Request,
         ran: Ran,
         queued: Queued,
     },
-    /// A handler has cast calls. They leave when all keepers have this version of the player.
+    /// A handler has cast calls. They leave when all keepers have this version of the server.
     Casts {
-        player: Arc<Instance>,
+        server: Arc<Instance>,
         ver: u64,
         casts: Vec<Cast>,
     },
-    /// A handler waits until all keepers have this version of its player.
+    /// A handler waits until all keepers have this version of its server.
     Backed {
-        player: Arc<Instance>,
+        server: Arc<Instance>,
         ver: u64,
         port: oneshot::Sender<()>,
     },
-    /// A player without a ractor actor crashed, or was killed.
+    /// A server without a ractor actor crashed, or was killed.
     Ended(Arc<Instance>),
-    /// A player's backoff is over.
+    /// A server's backoff is over.
     Restart { key: Key, gen_: Epoch },
     /// A frame of a peer.
     Frame { from: NodeId, bytes: Arrival },
@@ -96,7 +96,7 @@ pub(crate) enum ToPart {
         kind: Kind,
         port: oneshot::Sender<Vec<Local>>,
     },
-    /// Kills a player. The answer is false if the player does not live here.
+    /// Kills a server. The answer is false if the server does not live here.
     Kill {
         key: Key,
         port: oneshot::Sender<bool>,

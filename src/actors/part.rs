@@ -1,7 +1,7 @@
-//! A part of the key space, as its clients and players see it. Calls enter here.
+//! A part of the key space, as its clients and servers see it. Calls enter here.
 //!
 //! ```text
-//!   client ──▶ player, if it lives here and is idle ──▶ inbox ──▶ driver ──▶ keepers ──▶ driver ──▶ client
+//!   client ──▶ server, if it lives here and is idle ──▶ inbox ──▶ driver ──▶ keepers ──▶ driver ──▶ client
 //!      │          └─ a read of a backed-up state ──────────────────────────────────────────────────────┘
 //!      └─────▶ inbox, otherwise
 //! ```
@@ -14,9 +14,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::runtime::Handle;
 use tokio::task;
 
-use crate::call::{self, Calls};
+use crate::call::Calls;
 use crate::log::throttle::Throttle;
 use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request};
+use crate::protocol::part::requests;
 use crate::protocol::types::{KeyRef, Kind, NodeName};
 
 use super::calls::{Client, Port, Refused, Reply, Wait};
@@ -29,7 +30,7 @@ use super::load::Load;
 use super::messages::ToPart;
 use super::residents::Residents;
 
-/// A node, as its players see it.
+/// A node, as its servers see it.
 pub(crate) struct Home {
     /// Its name, for reports.
     pub(crate) name: NodeName,
@@ -57,8 +58,8 @@ pub(crate) struct Limits {
     pub(super) refused: Throttle,
 }
 
-/// What clients, players and the driver of one part share.
-pub(crate) struct Part {
+/// What clients, servers and the driver of one part share.
+pub(crate) struct PartHandle {
     /// The number of the part, from 0 to [`PARTS`](crate::protocol::PARTS) - 1.
     pub(crate) index: usize,
     pub(crate) home: Arc<Home>,
@@ -66,15 +67,15 @@ pub(crate) struct Part {
     pub(crate) load: Arc<Load>,
     pub(crate) residents: Residents,
     pub(crate) lease: Arc<Lease>,
-    /// The time of the clock by which players become idle, as of the last tick.
+    /// The time of the clock by which servers become idle, as of the last tick.
     pub(crate) turn: AtomicU64,
-    /// How many players the part has, own ones and copies, as of the last tick.
-    pub(crate) players: AtomicUsize,
+    /// How many servers the part has, own ones and copies, as of the last tick.
+    pub(crate) servers: AtomicUsize,
     /// The runtime in which handlers that wait go on.
     pub(super) runtime: Handle,
 }
 
-impl Part {
+impl PartHandle {
     /// A part of a node that runs in the current runtime.
     pub(crate) fn new(index: usize, home: Arc<Home>, load: Load, lease: Arc<Lease>) -> Self {
         Self {
@@ -85,12 +86,12 @@ impl Part {
             residents: Residents::default(),
             lease,
             turn: AtomicU64::new(0),
-            players: AtomicUsize::new(0),
+            servers: AtomicUsize::new(0),
             runtime: Handle::current(),
         }
     }
 
-    /// Calls an actor. If the actor's player lives here and is idle, it handles the call now, in the client's task: no other task
+    /// Calls an actor. If the actor's server lives here and is idle, it handles the call now, in the client's task: no other task
     /// has to be woken. Otherwise the call goes into the inbox of the part.
     pub(crate) fn call(
         &self,
@@ -102,18 +103,18 @@ impl Part {
         if !self.load.admits(bytes) {
             return Err(Refused::Full);
         }
-        // The call is counted before the player is looked up: when the node leaves, the part first closes the players to
+        // The call is counted before the server is looked up: when the node leaves, the part first closes the servers to
         // clients, and then waits for all calls that are counted.
         let queued = self.load.queue(bytes);
-        // A handler that calls another player must not grow the stack.
+        // A handler that calls another server must not grow the stack.
         let may_run = self.load.has_room() && !contain::is_inside();
         // The part itself notes who waits for changes.
-        let may_run = may_run && call::watcher(&request).is_none();
+        let may_run = may_run && requests::watcher(&request).is_none();
         // A client can cast from a thread without a runtime. A handler needs one. Every task has one, which is faster to see.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());
-        let player = may_run.then(|| self.residents.get_open(key)).flatten();
-        let (request, queued) = match player {
-            Some(player) => match player.call(request, queued, client) {
+        let server = may_run.then(|| self.residents.get_open(key)).flatten();
+        let (request, queued) = match server {
+            Some(server) => match server.call(request, queued, client) {
                 Ok(reply) => return Ok(reply),
                 Err(call) => call,
             },
@@ -161,7 +162,7 @@ impl Part {
         Ok(wait)
     }
 
-    /// The current time of the clock by which players become idle.
+    /// The current time of the clock by which servers become idle.
     pub(super) fn now(&self) -> Turn {
         self.turn.load(Relaxed)
     }
@@ -174,7 +175,7 @@ impl Part {
         Ok(())
     }
 
-    /// Ends all players. Clients hear that nobody will answer.
+    /// Ends all servers. Clients hear that nobody will answer.
     pub(crate) fn close(&self) {
         self.inbox.close();
         self.residents.set_open(false);
@@ -190,7 +191,7 @@ impl Part {
     }
 }
 
-impl fmt::Debug for Part {
+impl fmt::Debug for PartHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Part").finish_non_exhaustive()
     }

@@ -2,8 +2,8 @@
 //! the part. That task then need not wake the actor.
 //!
 //! ```text
-//!   wake-ups, ends of players ──▶ PartActor ──┐
-//!                                             ├──▶ Driver ──▶ players with calls in their queues ──▶ a task
+//!   wake-ups, ends of servers ──▶ PartActor ──┐
+//!                                             ├──▶ Driver ──▶ servers with calls in their queues ──▶ a task
 //!   few frames of a peer ──▶ their reader ────┘
 //! ```
 
@@ -19,24 +19,24 @@ use crate::sync::lock;
 use super::driver::Driver;
 use super::inbox::Wake;
 use super::messages::ToPart;
-use super::part::Part;
+use super::part::PartHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
-/// How many players a task runs before it lets the driver handle their outcomes.
-const PLAYERS_AT_ONCE: usize = 16;
+/// How many servers a task runs before it lets the driver handle their outcomes.
+const SERVERS_AT_ONCE: usize = 16;
 
 /// Runs one part.
 pub(crate) struct Runner {
-    part: Arc<Part>,
+    part: Arc<PartHandle>,
     /// None before the part's actor has started, after the part has ended, and after the driver has panicked.
     driver: Mutex<Option<Box<Driver>>>,
-    /// Players with calls in their queues. Any task may run them: if a handler holds up one task, other tasks run the rest.
+    /// Servers with calls in their queues. Any task may run them: if a handler holds up one task, other tasks run the rest.
     runnable: Mutex<VecDeque<Arc<dyn Resident>>>,
 }
 
 impl Runner {
-    pub(crate) fn new(part: Arc<Part>) -> Self {
+    pub(crate) fn new(part: Arc<PartHandle>) -> Self {
         Self {
             part,
             driver: Mutex::new(None),
@@ -45,7 +45,7 @@ impl Runner {
     }
 
     /// The part that it runs.
-    pub(crate) fn part(&self) -> &Arc<Part> {
+    pub(crate) fn part(&self) -> &Arc<PartHandle> {
         &self.part
     }
 
@@ -61,14 +61,14 @@ impl Runner {
             self.add_runnable(driver);
             result
         };
-        self.run_players();
+        self.run_servers();
         Ok(result)
     }
 
     /// Handles the items in the part's inbox, unless another thread does so or is about to.
     pub(super) fn run_if_idle(self: &Arc<Self>) {
         self.drive_if_idle();
-        self.run_players();
+        self.run_servers();
     }
 
     /// Gives the part a tick of its clock, and has it handled. A part drops all but one of the ticks that it finds together.
@@ -107,35 +107,35 @@ impl Runner {
         }
     }
 
-    /// Starts a task that runs the players with calls in their queues. One task for many is much cheaper than one for each.
-    fn run_players(self: &Arc<Self>) {
+    /// Starts a task that runs the servers with calls in their queues. One task for many is much cheaper than one for each.
+    fn run_servers(self: &Arc<Self>) {
         if lock(&self.runnable).is_empty() {
             return;
         }
         let runner = Arc::clone(self);
         tokio::spawn(async move {
-            while runner.run_some_players() {
+            while runner.run_some_servers() {
                 tokio::task::yield_now().await;
             }
         });
     }
 
-    /// Runs a few players, and lets the driver handle their outcomes. Returns false if no more players wait.
-    fn run_some_players(&self) -> bool {
-        for _ in 0..PLAYERS_AT_ONCE {
-            // The lock is released before the player runs.
-            let player = lock(&self.runnable).pop_front();
-            let Some(player) = player else { break };
-            player.run();
+    /// Runs a few servers, and lets the driver handle their outcomes. Returns false if no more servers wait.
+    fn run_some_servers(&self) -> bool {
+        for _ in 0..SERVERS_AT_ONCE {
+            // The lock is released before the server runs.
+            let server = lock(&self.runnable).pop_front();
+            let Some(server) = server else { break };
+            server.run();
         }
         self.drive_if_idle();
         !lock(&self.runnable).is_empty()
     }
 
-    /// Ends the part: nobody drives it any more, its players end, and its clients hear that nobody will answer.
+    /// Ends the part: nobody drives it any more, its servers end, and its clients hear that nobody will answer.
     pub(crate) fn close(&self) {
         let driver = lock(&self.driver).take();
-        // The lock is released before the players are dropped.
+        // The lock is released before the servers are dropped.
         drop(driver);
         self.part.close();
         let runnable = std::mem::take(&mut *lock(&self.runnable));
@@ -143,7 +143,7 @@ impl Runner {
     }
 }
 
-/// The actor of a part, which supervises its players.
+/// The actor of a part, which supervises its servers.
 pub(crate) struct PartActor {
     pub(crate) runner: Arc<Runner>,
     pub(crate) shared: Arc<Shared>,
@@ -213,7 +213,7 @@ impl Actor for PartActor {
             _ => return Ok(()),
         };
         let is_done = self.runner.run(|driver| {
-            // The inbox has the outcomes of the calls that the player handled before it ended. They are read first, so that the
+            // The inbox has the outcomes of the calls that the server handled before it ended. They are read first, so that the
             // successor does not get these calls again.
             let is_done = !driver.round();
             driver.actor_ended(actor, abnormal);

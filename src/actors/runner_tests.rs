@@ -15,15 +15,15 @@ use crate::actors::residents::Busy;
 use crate::config::Config;
 use crate::gen_server::{Answer, BoxError, Context, GenServer};
 use crate::net::until;
-use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::part::LastWords;
 use crate::protocol::placement::Placement;
 use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 
 use super::*;
 
-/// A server type whose players do nothing.
+/// A server type whose servers do nothing.
 struct Idlers;
 
 impl GenServer for Idlers {
@@ -45,14 +45,14 @@ impl GenServer for Idlers {
     }
 }
 
-/// A player that runs a function of the test. A kill makes it panic, which ends its part.
+/// A server that runs a function of the test. A kill makes it panic, which ends its part.
 struct Fake {
     instance: Arc<Instance>,
     run: Box<dyn Fn() + Send + Sync>,
 }
 
 impl Fake {
-    fn player(run: impl Fn() + Send + Sync + 'static) -> Arc<dyn Resident> {
+    fn server(run: impl Fn() + Send + Sync + 'static) -> Arc<dyn Resident> {
         Arc::new(Self {
             instance: Arc::new(Instance::new(key("fake"), Epoch(1), 0)),
             run: Box::new(run),
@@ -86,7 +86,7 @@ impl Resident for Fake {
         false
     }
 
-    fn last_words(&self) -> Result<Option<(Blob, u64)>, Busy> {
+    fn last_words(&self) -> Result<Option<LastWords>, Busy> {
         Ok(None)
     }
 
@@ -130,7 +130,7 @@ async fn start() -> (Arc<Runner>, ActorCell) {
 }
 
 /// Waits until the part's actor has nothing to do.
-async fn rests(part: &Part) {
+async fn rests(part: &PartHandle) {
     loop {
         while !part.inbox.claim() {
             tokio::task::yield_now().await;
@@ -143,8 +143,8 @@ async fn rests(part: &Part) {
     }
 }
 
-/// Asks the part to kill a player, without waking the part. The answer is whether the player lives there.
-fn kill(part: &Part) -> oneshot::Receiver<bool> {
+/// Asks the part to kill a server, without waking the part. The answer is whether the server lives there.
+fn kill(part: &PartHandle) -> oneshot::Receiver<bool> {
     let (port, answer) = oneshot::channel();
     let key = key("fake");
     part.inbox.put(ToPart::Kill { key, port });
@@ -173,7 +173,7 @@ async fn a_panic_of_the_driver_ends_the_parts_actor_and_nobody_waits() {
     let (runner, actor) = start().await;
     let part = &runner.part;
     rests(part).await;
-    part.residents.insert(Fake::player(|| {}));
+    part.residents.insert(Fake::server(|| {}));
     let killed = kill(part);
     runner.run_if_idle();
     assert_eq!(killed.await, Ok(true));
@@ -198,8 +198,8 @@ fn request() -> Request {
     }
 }
 
-/// Installs a view of two nodes, and starts a player whose home is this node. Returns the player's key.
-async fn player_of(part: &Arc<Part>) -> Key {
+/// Installs a view of two nodes, and starts a server whose home is this node. Returns the server's key.
+async fn server_of(part: &Arc<PartHandle>) -> Key {
     let mut view = View::alone(ClusterId(1), member("a@h"));
     view.epoch = view.epoch.next();
     view.members.push(member("b@h"));
@@ -215,16 +215,16 @@ async fn player_of(part: &Arc<Part>) -> Key {
     key
 }
 
-/// An outcome arrives after its player has ended. The call then goes to the player's successor.
+/// An outcome arrives after its server has ended. The call then goes to the server's successor.
 #[tokio::test]
-async fn what_a_player_did_that_has_ended_does_not_count() {
+async fn what_a_server_did_that_has_ended_does_not_count() {
     let (runner, _actor) = start().await;
     let part = &runner.part;
-    let key = player_of(part).await;
+    let key = server_of(part).await;
     let resident = || part.residents.get(key.borrowed());
-    let player = Arc::clone(resident().expect("it was waited for").instance());
-    part.inbox.push(ToPart::Ended(Arc::clone(&player)));
-    until("it has ended", || player.has_ended()).await;
+    let server = Arc::clone(resident().expect("it was waited for").instance());
+    part.inbox.push(ToPart::Ended(Arc::clone(&server)));
+    until("it has ended", || server.has_ended()).await;
 
     let (port, _answer) = oneshot::channel();
     let ran = Ran::Done {
@@ -233,45 +233,45 @@ async fn what_a_player_did_that_has_ended_does_not_count() {
     };
     part.load.add_outcome(ran.weight());
     part.inbox.push(ToPart::Served {
-        player: Arc::clone(&player),
+        server: Arc::clone(&server),
         port: Port::Call(port, Client::new(Duration::MAX, false)),
         request: request(),
         ran,
         queued: part.load.queue(request().weight()),
     });
-    let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &player));
+    let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
     until("its successor lives here", successor).await;
 }
 
 #[tokio::test]
-async fn nothing_of_a_player_that_has_crashed_stays_in_memory() {
+async fn nothing_of_a_server_that_has_crashed_stays_in_memory() {
     let (runner, _actor) = start().await;
     let part = &runner.part;
-    let key = player_of(part).await;
-    let player = part.residents.get(key.borrowed());
-    let player = player.expect("it was waited for");
-    let left = Arc::downgrade(&player);
-    let ended = ToPart::Ended(Arc::clone(player.instance()));
-    drop(player);
+    let key = server_of(part).await;
+    let server = part.residents.get(key.borrowed());
+    let server = server.expect("it was waited for");
+    let left = Arc::downgrade(&server);
+    let ended = ToPart::Ended(Arc::clone(server.instance()));
+    drop(server);
     part.inbox.push(ended);
     until("its memory is free", || left.strong_count() == 0).await;
 }
 
-/// A handler that computes long holds up its task. The next task that the part starts runs the other players.
+/// A handler that computes long holds up its task. The next task that the part starts runs the other servers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_player_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
+async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
     let (runner, _actor) = start().await;
     let (unblock, blocked) = mpsc::channel::<()>();
     let blocked = Mutex::new(blocked);
-    let slow = Fake::player(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
+    let slow = Fake::server(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
     let (port, has_run) = oneshot::channel();
     let port = Mutex::new(Some(port));
-    let quick = Fake::player(move || {
+    let quick = Fake::server(move || {
         let port = lock(&port).take().expect("it runs once");
         let _ = port.send(());
     });
     lock(&runner.runnable).extend([slow, quick]);
-    runner.run_players();
+    runner.run_servers();
     // A tick of the part starts the next task.
     runner.run_if_idle();
     assert!(has_run.await.is_ok());

@@ -28,7 +28,7 @@ use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
 use super::messages::{ToMembers, ToPart};
-use super::part::{Home, Limits, Part};
+use super::part::{Home, Limits, PartHandle};
 
 /// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
 pub(crate) const CONTROL_LANE: usize = PARTS;
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) types: HashMap<Kind, Arc<dyn ServerType>>,
     pub(crate) planted: Planted,
-    pub(crate) parts: Vec<Arc<Part>>,
+    pub(crate) parts: Vec<Arc<PartHandle>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
     /// How often the membership needs a tick. None in a node that serves alone.
     pub(super) pace: watch::Sender<Option<Duration>>,
@@ -93,7 +93,7 @@ impl Shared {
                 .map(|index| {
                     let load = Load::new(bytes_max, waiting_max);
                     let (home, lease) = (Arc::clone(&home), Arc::clone(&lease));
-                    Arc::new(Part::new(index, home, load, lease))
+                    Arc::new(PartHandle::new(index, home, load, lease))
                 })
                 .collect(),
             config,
@@ -160,41 +160,18 @@ impl Shared {
         *self.me.write().unwrap_or_else(PoisonError::into_inner) = me;
     }
 
-    /// Sends a frame to a peer. Returns false if the peer is not connected.
-    pub(crate) fn send(&self, to: &NodeId, lane: usize, ties: Ties, bytes: Vec<u8>) -> bool {
-        self.net()
-            .is_some_and(|net| net.send(to, lane, ties, bytes))
-    }
-
-    /// Whether the queue to a peer is short enough for more frames. Always true for a peer that is not connected.
-    pub(crate) fn has_room(&self, to: &NodeId) -> bool {
-        self.net().is_none_or(|net| net.has_room(to))
-    }
-
-    /// Whether a part may send a peer a frame that needs an answer. It may not while frames of other parts wait for their
-    /// answers.
-    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
-        self.net().is_none_or(|net| net.may_ask(to, lane))
-    }
-
     /// Notes that a part no longer waits for a peer's answer.
-    pub(crate) fn give_up(&self, to: &NodeId, lane: usize) {
+    pub(crate) fn give_up(&self, to: &NodeId, part: usize) {
         if let Some(net) = self.net() {
-            net.give_up(to, lane);
-        }
-    }
-
-    /// Notes that a part has nothing to send to a peer that has answered it. Then the frames of other parts need not wait for
-    /// this part.
-    pub(crate) fn pass(&self, to: &NodeId, lane: usize) {
-        if let Some(net) = self.net() {
-            net.pass(to, lane);
+            net.give_up(to, part);
         }
     }
 
     /// Sends a message of the membership.
     pub(crate) fn tell(&self, to: &NodeId, msg: &Msg) {
-        self.send(to, CONTROL_LANE, Ties::default(), wire::control(msg));
+        if let Some(net) = self.net() {
+            net.send(to, CONTROL_LANE, Ties::default(), wire::control(msg));
+        }
     }
 
     /// Sends this node's view to a peer in an older epoch.
@@ -227,10 +204,10 @@ impl Shared {
     }
 
     /// Counts and logs a message that no correct node sends. The message was dropped.
-    pub(crate) fn refused(&self, from: &NodeId, rule: &str) {
+    pub(crate) fn refused(&self, from: &NodeId, reason: &str) {
         let count = self.net().map_or(1, Net::count_implausible);
         if count.is_power_of_two() {
-            warn!(node = %self.name, peer = %from, count, "message refused: {rule}");
+            warn!(node = %self.name, peer = %from, count, "message refused: {reason}");
         }
     }
 

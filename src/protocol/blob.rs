@@ -1,6 +1,7 @@
 //! Opaque bytes: calls, replies and states. There are many of them, and most are short, so a [`Blob`] stores short ones
 //! inline: without an allocation, a reference count, or an access to other memory.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -13,6 +14,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The greatest length that is stored inline: with it, a [`Blob`] is no larger than a [`Bytes`].
 pub(crate) const SHORT_MAX: usize = 3 * size_of::<usize>() - 1;
+
+/// The largest state, call or answer.
+pub(crate) const VALUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The largest buffer that a thread keeps for the next blob.
+const BUFFER_MAX: usize = 64 * 1024;
+
+thread_local! {
+    /// Saves an allocation for each blob. It is empty between two uses, so no result depends on it.
+    static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Immutable bytes. Clones of long ones share their memory.
 #[derive(Clone)]
@@ -37,6 +49,29 @@ impl Blob {
             black_box(bytes[SHORT_MAX - 1]);
         }
     }
+}
+
+/// Collects the bytes that `write` appends, if there are no more than `bytes_max`.
+pub(crate) fn collect_within(
+    bytes_max: usize,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
+) -> Result<Blob, String> {
+    // `write` may run code of the application that encodes something itself. That code gets an empty buffer of its own.
+    let mut buffer = BUFFER.take();
+    let written = write(&mut buffer).and_then(|()| check_length(buffer.len(), bytes_max));
+    let written = written.map(|()| Blob::from(&buffer[..]));
+    buffer.clear();
+    buffer.shrink_to(BUFFER_MAX);
+    BUFFER.set(buffer);
+    written
+}
+
+/// Checks a length against its limit.
+pub(crate) fn check_length(len: usize, bytes_max: usize) -> Result<(), String> {
+    if len > bytes_max {
+        return Err(format!("{len} bytes, and the limit is {bytes_max}"));
+    }
+    Ok(())
 }
 
 impl Deref for Blob {

@@ -91,6 +91,14 @@ defects! {
     SuspectAtOnce,
     /// A call goes to one more node however many nodes have died with it.
     SuspectForever,
+    /// The casts of a handler leave before the keepers have the state that it left behind.
+    CastBeforeBackup,
+    /// The backup that has the changes of a timer's call still has the timer.
+    TimerKept,
+    /// A server goes to rest although a node waits for its next change.
+    WatchedRests,
+    /// A request follows a hint to a node that is no active member any more.
+    HintUnchecked,
 
     /// The living members decide if all the others are known dead, however many these are.
     UnboundedDead,
@@ -242,7 +250,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 66);
+        assert_eq!(Defect::ALL.len(), 70);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

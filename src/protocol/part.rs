@@ -1,11 +1,437 @@
-//! One part of the key space at one node.
+//! One part of the key space at one node. The program, the models and the simulations all drive this one type, and add only what is
+//! not pure: links, servers and clocks.
+//!
+//! ```text
+//!                          ┌────────────────── Part ──────────────────┐
+//!   handle(input) ───────▶ │ hints ─▶          ─▶ casts, watchers, …  │ ──▶ next_effect
+//!                          │           Engine                         │ ──▶ next_deadline
+//!   take_in(frame) ──────▶ │ early ─▶          ─▶ exchange            │ ──▶ next_frame
+//!                          └──────────────────────────────────────────┘
+//! ```
+//!
+//! The [`Engine`] decides who owns and keeps each server. The files of `part/` have the rules around it, each with a state of its own.
+//! This file has the order in which they get an input, and is the only one that interprets the effects of the engine.
+//!
+//! A server runs outside of its part, on any thread. It counts its versions and recognises retries by its [`Backup`].
+//!
+//! Rule: **Install** (views).
+//!
+//! A new view voids all that waits for peers. Then the engine takes the view, and sends again what still matters. Frames that came before
+//! their view are read last.
 
+mod backup;
+mod casts;
+mod early;
+mod effect;
 mod exchange;
 mod frame;
+mod hints;
+mod input;
 mod keys;
+mod out;
 mod outbox;
 mod pace;
+mod receipt;
+pub mod requests;
+mod ringer;
+mod settings;
+mod stateless;
+mod watchers;
 
-pub use exchange::{Exchange, Out};
-pub use frame::{Copies, FRAME_BYTES, FrameWriter, Head, Read, Taken};
-pub use outbox::Outbox;
+use std::convert::Infallible;
+
+use super::defect::Defect;
+use super::engine::{self, Answer, Engine, Msg, Ran, Request};
+use super::types::{Epoch, Key, NodeId};
+use super::view::View;
+use casts::{Casts, Unbacked};
+use early::Early;
+use out::Out;
+use ringer::Ringer;
+use stateless::Stateless;
+use watchers::Watchers;
+
+pub use backup::{Backup, Change, Failure, LastWords, NewTimer, Retry};
+pub use effect::{Cast, Deadline, Effect};
+pub use exchange::{Links, OpenLinks};
+pub use frame::{Arrived, Copies, FRAME_BYTES, FrameWriter, Head, Read, Taken};
+pub use input::{Input, Leased};
+pub use settings::{Settings, TICK_MS};
+pub use watchers::ASKED_AGAIN_MS;
+
+/// One part of the key space at one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Part {
+    me: NodeId,
+    settings: Settings,
+    engine: Engine,
+    out: Out,
+    early: Early,
+    casts: Casts,
+    watchers: Watchers,
+    ringer: Ringer,
+    stateless: Stateless,
+    /// The epoch in which it is this part's turn to send its suspects.
+    turn: Option<Epoch>,
+    /// The peers that were sent our view, or asked for theirs, since the last tick.
+    told: Vec<NodeId>,
+}
+
+impl Part {
+    /// A part that has no servers. The barrier of `view` counts as complete.
+    pub fn new(me: NodeId, view: View, settings: Settings) -> Self {
+        Self {
+            engine: settings.engine(me.clone(), view),
+            out: Out::new(settings.bytes_max),
+            early: Early::default(),
+            casts: Casts::default(),
+            watchers: Watchers::default(),
+            ringer: Ringer::default(),
+            stateless: Stateless::default(),
+            turn: None,
+            told: Vec::new(),
+            me,
+            settings,
+        }
+    }
+
+    /// Takes one input.
+    pub fn handle(&mut self, lease: Leased, input: Input) {
+        let leased = lease.is_in(self.engine.view());
+        match input {
+            Input::Call {
+                token,
+                key,
+                request,
+                is_inside,
+            } => self.call(token, key, request, is_inside),
+            Input::Locate { token, key } => self.step(leased, engine::Input::Locate { token, key }),
+            Input::List { token, kind, from } => {
+                self.step(leased, engine::Input::List { token, kind, from })
+            }
+            Input::Cancel { token, key } => self.step(leased, engine::Input::Cancel { key, token }),
+
+            Input::Ran {
+                key,
+                gen_,
+                ran,
+                direct,
+            } => self.ran(leased, key, gen_, ran, direct),
+            Input::AnsweredEarly {
+                key,
+                gen_,
+                request,
+                reply,
+            } => {
+                self.engine
+                    .answered_early((&key, gen_), &request, reply, &mut self.out);
+            }
+            Input::Casts {
+                key,
+                gen_,
+                ver,
+                casts,
+            } => self.hold(leased, key, Unbacked::casts(gen_, ver, casts)),
+            Input::AwaitBackup {
+                token,
+                key,
+                gen_,
+                ver,
+            } => self.hold(leased, key, Unbacked::handler(gen_, ver, token)),
+            Input::LastWords { key, gen_, words } => {
+                self.engine.remember((&key, gen_), words.ver, words.data);
+            }
+            Input::Exited { key, gen_, again } => {
+                self.stateless.look_at(&key, &self.engine);
+                self.step(leased, engine::Input::Exited { key, gen_, again });
+            }
+            Input::Restart { key, gen_ } => self.step(leased, engine::Input::Restart { key, gen_ }),
+            Input::Rest { key, gen_, words } => self.rest(leased, key, gen_, words),
+
+            Input::LinkUp => self.step(leased, engine::Input::Linked),
+            Input::LinkDown(peer) => {
+                self.out.exchange.disconnected(&peer);
+                self.engine.unlinked(&peer);
+            }
+            Input::NotSent(peer) => self.out.exchange.disconnected(&peer),
+
+            Input::Install { view, left } => self.install(lease, view, left),
+            Input::Dissolve { me, view } => self.dissolve(me, view),
+            Input::Calm(epoch) => {
+                self.turn = Some(epoch);
+                self.step(leased, engine::Input::Calm(epoch));
+            }
+            Input::Leased => {
+                self.step(leased, engine::Input::Leased);
+                self.release(leased);
+            }
+            Input::Refuse => self.step(leased, engine::Input::Refuse),
+            Input::Quiesce => self.step(leased, engine::Input::Quiesce),
+
+            Input::Tick { now_ms } => self.tick(leased, now_ms),
+            Input::Heal => self.step(leased, engine::Input::Heal),
+        }
+        self.follow_up();
+    }
+
+    /// Takes a frame of a peer. It is no [`Input`], since its copies borrow from the bytes that arrived.
+    ///
+    /// # Errors
+    /// Returns the error of the first message that cannot be read. The messages before it may count.
+    pub fn take_in<'a, E>(
+        &mut self,
+        lease: Leased,
+        frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+    ) -> Result<(), E> {
+        if frame.cluster != self.engine.view().cluster {
+            return self.early.keep(frame);
+        }
+        let leased = lease.is_in(self.engine.view());
+        let read = receipt::take_in(&mut self.engine, &mut self.out, leased, frame);
+        self.release(leased);
+        self.follow_up();
+        read
+    }
+
+    /// The next thing that the driver must do. The driver takes all effects before it gives the next input: an effect may end the
+    /// server that this input comes from.
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.out.effects.pop_front()
+    }
+
+    /// Fills `frame`, which must be empty, for the next peer that may get one. Returns that peer and the head of the frame. The later
+    /// the driver asks, the more a frame has.
+    pub fn next_frame(
+        &mut self,
+        links: &mut impl Links,
+        frame: &mut impl FrameWriter,
+    ) -> Option<(&NodeId, Head)> {
+        self.out.exchange.next_frame(&self.engine, links, frame)
+    }
+
+    /// When the part wants its next input, even if nothing happens.
+    pub fn next_deadline(&self) -> Deadline {
+        match self.engine.is_healing() && self.out.exchange.has_room_to_heal() {
+            true => Deadline::Now,
+            false => Deadline::Tick,
+        }
+    }
+
+    /// Whether no client and no cast waits here. A leaving node waits for that.
+    pub fn is_quiet(&self) -> bool {
+        self.casts.is_empty() && self.engine.is_quiet()
+    }
+
+    /// The engine, to read what this node owns and keeps.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    fn call(&mut self, token: u64, key: Key, request: Request, is_inside: bool) {
+        // The home of a key knows its owner, and needs no hint.
+        let hint = match self.engine.has_authority(&key) {
+            true => None,
+            false => self.out.hints.of(&key).cloned(),
+        };
+        match is_inside {
+            true => self
+                .engine
+                .ask_inside(token, key, request, hint, &mut self.out),
+            false => self.engine.ask(token, key, request, hint, &mut self.out),
+        }
+    }
+
+    /// Takes the outcome of a request: see [`Input::Ran`].
+    fn ran(
+        &mut self,
+        leased: bool,
+        key: Key,
+        gen_: Epoch,
+        ran: Ran,
+        direct: Option<(u64, Request)>,
+    ) {
+        let is_change = matches!(ran, Ran::Done { data: Some(_), .. });
+        let is_direct_read = direct.is_some() && matches!(ran, Ran::Done { data: None, .. });
+        self.stateless.note(&key, &ran, &self.engine);
+        let (engine, out) = (&mut self.engine, &mut self.out);
+        match direct {
+            Some(call) => engine.served(leased, (&key, gen_), call, ran, out),
+            None => engine.ran(leased, (&key, gen_), ran, out),
+        }
+        if is_change && let Some(news) = self.watchers.changed(&key, &self.engine) {
+            news.tell(&self.me, self.engine.view(), &mut self.out);
+        }
+        if is_direct_read && let Some(ver) = self.engine.settled_at(&key) {
+            self.out
+                .effects
+                .push_back(Effect::Readable { key, gen_, ver });
+        }
+    }
+
+    fn hold(&mut self, leased: bool, key: Key, unbacked: Unbacked) {
+        self.casts
+            .hold(key, unbacked, &self.engine, leased, &mut self.out.effects);
+    }
+
+    /// Lets go what waited for the keepers or for the lease.
+    fn release(&mut self, leased: bool) {
+        self.casts
+            .release(&self.engine, leased, &mut self.out.effects);
+        for news in self.watchers.take_news(&self.engine) {
+            news.tell(&self.me, self.engine.view(), &mut self.out);
+        }
+    }
+
+    fn rest(&mut self, leased: bool, key: Key, gen_: Epoch, words: Option<LastWords>) {
+        // After a rest, the server may change on another node, which knows neither its watchers nor its casts.
+        let is_watched =
+            self.watchers.has(&key) && !self.settings.planted.has(Defect::WatchedRests);
+        if is_watched || self.casts.has(&key) {
+            return;
+        }
+        // The engine refuses the words if it has not seen all outcomes of the server.
+        if words.is_none_or(|words| self.engine.remember((&key, gen_), words.ver, words.data)) {
+            self.step(
+                leased,
+                engine::Input::Rest {
+                    key: key.clone(),
+                    gen_,
+                },
+            );
+            self.stateless.look_at(&key, &self.engine);
+        }
+    }
+
+    fn install(&mut self, lease: Leased, view: View, left: Vec<NodeId>) {
+        self.turn = None;
+        self.out.exchange.clear();
+        self.engine.note_leavers(left);
+        self.step(lease.is_in(&view), engine::Input::Install(view));
+        self.out.exchange.keep_members(self.engine.view());
+        self.release(lease.is_in(self.engine.view()));
+        for frame in self.early.take() {
+            let Ok(()) = self.take_in::<Infallible>(lease, frame.arrived());
+        }
+    }
+
+    /// Begins anew, and tells all who wait for the life that is over.
+    fn dissolve(&mut self, me: NodeId, view: View) {
+        let mut over = std::mem::replace(self, Self::new(me, view, self.settings));
+        self.out.effects = over.out.effects;
+        over.casts.abandon(&mut self.out.effects);
+        for (token, maybe) in over.engine.dissolve() {
+            let answer = if maybe {
+                Answer::Unknown
+            } else {
+                Answer::NotServing
+            };
+            if !over.ringer.answered(token) {
+                self.out.effects.push_back(Effect::Answer { token, answer });
+            }
+        }
+    }
+
+    fn tick(&mut self, leased: bool, now_ms: u64) {
+        self.told.clear();
+        self.out.exchange.tick(&mut self.out.effects);
+        self.out.hints.tick();
+        self.watchers.tick();
+        for (token, key) in self.ringer.take_overdue(self.settings.patience_ticks) {
+            self.step(leased, engine::Input::Cancel { key, token });
+        }
+        self.step(leased, engine::Input::Tick);
+        if self.engine.wants_view() {
+            self.out
+                .effects
+                .push_back(Effect::Renew(self.engine.epoch()));
+        }
+        self.ringer.ring(now_ms, &mut self.engine, &mut self.out);
+        self.release(leased);
+        self.stateless.tick(&self.engine, &mut self.out.effects);
+    }
+
+    fn step(&mut self, leased: bool, input: engine::Input) {
+        self.engine.handle(leased, input, &mut self.out);
+        self.interpret_all();
+    }
+
+    /// Ends every input.
+    fn follow_up(&mut self) {
+        self.interpret_all();
+        if let Some(epoch) = self.turn.take_if(|_| !self.engine.has_suspects()) {
+            self.out.effects.push_back(Effect::TurnOver(epoch));
+        }
+    }
+
+    fn interpret_all(&mut self) {
+        while let Some(effect) = self.out.next_of_engine() {
+            self.interpret(effect);
+        }
+    }
+
+    /// Carries out an effect of the engine, or passes it on to the driver.
+    fn interpret(&mut self, effect: engine::Effect) {
+        use engine::Effect as Of;
+        let effect = match effect {
+            Of::Send { to, msg } => return self.out.send(&to, msg),
+            Of::Copy { to, key, awaited } => {
+                return self.out.exchange.outbox(&to).copy(&key, awaited);
+            }
+            Of::Answer { token, .. } if self.ringer.answered(token) => return,
+            Of::Answer { token, answer } => Effect::Answer { token, answer },
+            Of::Found { token, found } => Effect::Found { token, found },
+            Of::Listed { token, page } => Effect::Listed { token, page },
+            Of::Start { key, gen_, data } => {
+                let ver = self.engine.owned_state(&key).map_or(0, |(_, ver, _)| ver);
+                Effect::Start {
+                    key,
+                    gen_,
+                    ver,
+                    data,
+                }
+            }
+            Of::Run { key, gen_, request } => {
+                self.watchers.read(&key, &request, self.engine.view());
+                Effect::Run { key, gen_, request }
+            }
+            Of::Stop { key, gen_ } => Effect::Stop { key, gen_ },
+            Of::Changed(key) => Effect::Changed(key),
+            Of::ShowView(peer) | Of::WantView(peer) if self.told.contains(&peer) => return,
+            Of::ShowView(peer) => {
+                self.told.push(peer.clone());
+                Effect::ShowView(peer)
+            }
+            Of::WantView(peer) => {
+                self.told.push(peer.clone());
+                Effect::WantView(peer)
+            }
+            Of::Progress(epoch, progress) => Effect::Progress(epoch, progress),
+            // Casts may still wait: see `is_quiet`.
+            Of::Quiet => return,
+            Of::Broken(invariant) => Effect::Broken(invariant.to_owned()),
+            Of::Refused { from, rule } => Effect::Refused {
+                from,
+                reason: rule.to_owned(),
+            },
+        };
+        self.out.effects.push_back(effect);
+    }
+}
+
+/// What models and simulations need beyond the driver's functions.
+impl Part {
+    /// The peers for which a frame is ready.
+    pub fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
+        self.out.exchange.ready_peers()
+    }
+
+    /// The answers to peers that have not left yet, for each peer the oldest first.
+    pub fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
+        self.out.exchange.queued_answers()
+    }
+
+    /// The node to which a call of this key would go without a question to its home.
+    pub fn hint(&self, key: &Key) -> Option<&NodeId> {
+        self.out.hints.of(key)
+    }
+}

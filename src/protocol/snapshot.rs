@@ -2,9 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::blob::{Blob, Raw};
+use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::growing::{self, Later};
-use super::ring::Ring;
+use super::ring::{RING_BYTES_MAX, Ring};
+
+/// The largest backup: a state, the call of a timer, a long reply, and the short replies and ids that a server remembers. It is
+/// below the longest frame of the transport.
+pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
 
 /// What the keepers store of a server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -99,11 +103,47 @@ pub struct SnapshotRef<'a> {
     pub later: &'a Later,
 }
 
+impl SnapshotRef<'_> {
+    /// Encodes the snapshot, within [`BACKUP_BYTES_MAX`].
+    pub(crate) fn encode(&self) -> Result<Blob, String> {
+        blob::collect_within(BACKUP_BYTES_MAX, |to| {
+            growing::write(self, to).map_err(|error| format!("it cannot be written: {error}"))
+        })
+    }
+}
+
+impl Snapshot {
+    /// Decodes a snapshot.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        growing::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::ring::{Ids, RING_LEN};
     use super::super::types::RequestId;
     use super::*;
+
+    #[test]
+    fn a_snapshot_has_a_limit() {
+        let encode = |len| {
+            let state = vec![7; len];
+            let (content, ring, later) = (
+                Content::State(Raw(&state)),
+                &Ring::default(),
+                &Later::default(),
+            );
+            SnapshotRef {
+                content,
+                ring,
+                later,
+            }
+            .encode()
+        };
+        assert!(encode(BACKUP_BYTES_MAX).is_err_and(|reason| reason.contains("the limit is")));
+        assert!(encode(BACKUP_BYTES_MAX - 16).is_ok());
+    }
 
     #[test]
     fn a_snapshot_survives_its_encoding() {

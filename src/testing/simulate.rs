@@ -16,14 +16,16 @@ use rand::{RngExt, SeedableRng};
 
 use crate::actors::instance::Instance;
 use crate::actors::part::Home;
-use crate::actors::player::{Health, Hosting, Player, Served};
+use crate::actors::server::{AwakeServer, Health, Hosting, Served};
 use crate::call::{self, CallFailure};
 use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
-use crate::protocol::engine::{Answer, Effect, Engine, Input, Progress, Ran, Request};
-use crate::protocol::part::Out;
+use crate::protocol::engine::{Answer, Progress, Ran, Request};
+use crate::protocol::part::{
+    Arrived, Deadline, Effect, Input, Leased, OpenLinks, Part, Settings, TICK_MS,
+};
 use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, NodeName, RequestId};
 use crate::protocol::view::View;
 use crate::wire::{self, Frame};
@@ -38,8 +40,6 @@ const CLIENTS: usize = 4;
 const WAITING_MAX: usize = 1_000;
 /// How long a client waits for an answer until it asks another node, in milliseconds.
 const PATIENCE: u64 = 900;
-/// The time between two ticks of a part.
-const TICK: u64 = 100;
 /// When a run ends, whatever is still open.
 const END: u64 = 60_000;
 /// How often a handler may yield. One that waits for something else would wait for ever.
@@ -110,10 +110,9 @@ fn run<G: GenServer>(
 /// A process of a node.
 struct Process<G: GenServer> {
     id: NodeId,
-    part: Engine,
-    out: Out,
+    part: Part,
     /// The server, if it lives here.
-    actor: Option<(Epoch, Player<G>)>,
+    server: Option<(Epoch, AwakeServer<G>)>,
     running: VecDeque<Request>,
 }
 
@@ -123,14 +122,10 @@ enum Event {
         to: NodeId,
         bytes: Vec<u8>,
     },
-    Install {
-        to: NodeId,
-        view: View,
-    },
+    Input(NodeId, Input),
     Tick(NodeId),
     /// The server gets to its oldest request.
     Run(NodeId, Epoch),
-    Restart(NodeId, Epoch),
     /// A client calls, for the first time or again.
     Ask(usize),
     /// A client has waited long enough for that try.
@@ -238,17 +233,19 @@ impl<'a, G: GenServer> World<'a, G> {
     }
 
     fn start(&mut self, id: NodeId, view: View) {
-        let mut part = Engine::new(id.clone(), view, 1, WAITING_MAX, 0);
-        part.plant(self.planted);
+        let settings = Settings {
+            waiting_max: WAITING_MAX,
+            planted: self.planted,
+            ..Settings::default()
+        };
         let process = Process {
-            part,
-            out: Out::default(),
-            actor: None,
+            part: Part::new(id.clone(), view, settings),
+            server: None,
             running: VecDeque::new(),
             id: id.clone(),
         };
         self.processes.insert(id.clone(), process);
-        self.after(TICK, Event::Tick(id));
+        self.after(TICK_MS, Event::Tick(id));
     }
 
     fn run(&mut self) {
@@ -269,47 +266,26 @@ impl<'a, G: GenServer> World<'a, G> {
                     return;
                 }
                 let (cluster, head, messages) = wire::read_frame(&bytes).expect("our own frame");
-                self.step(&to, |part, leased, out| {
-                    if part.view().cluster == cluster {
-                        let read = part.take_in(leased, &from, head, messages, out);
-                        read.expect("our own messages");
-                    }
+                let frame = Arrived {
+                    from: &from,
+                    cluster,
+                    head,
+                    messages,
+                };
+                self.drive(&to, |part, lease| {
+                    part.take_in(lease, frame).expect("our own messages")
                 });
             }
-            Event::Install { to, view } => {
-                if let Some(process) = self.processes.get_mut(&to) {
-                    process.out.exchange.clear();
-                }
-                let members = view.clone();
-                self.step(&to, |part, leased, out| {
-                    if part.view().cluster != view.cluster || part.epoch() < view.epoch {
-                        part.handle(leased, Input::Install(view), out);
-                    }
-                    out.exchange.retain(|peer| members.contains(peer));
-                });
-            }
+            Event::Input(id, input) => self.step(&id, input),
             Event::Tick(id) => {
-                self.step(&id, |part, leased, out| {
-                    for (_, outbox) in out.exchange.outboxes() {
-                        outbox.tick();
-                    }
-                    part.handle(leased, Input::Tick, out);
-                    part.handle(leased, Input::Leased, out);
-                    if part.is_healing() {
-                        part.handle(leased, Input::Heal, out);
-                    }
-                });
+                // The clock of timers stands still.
+                self.step(&id, Input::Tick { now_ms: 0 });
+                self.step(&id, Input::Leased);
                 if self.processes.contains_key(&id) {
-                    self.after(TICK, Event::Tick(id));
+                    self.after(TICK_MS, Event::Tick(id));
                 }
             }
             Event::Run(id, gen_) => self.serve(&id, gen_),
-            Event::Restart(id, gen_) => {
-                let key = self.key.clone();
-                self.step(&id, |part, leased, out| {
-                    part.handle(leased, Input::Restart { key, gen_ }, out);
-                });
-            }
             Event::Ask(client) => self.ask(client),
             Event::GiveUp(client, token) => {
                 if self.open[client].is_some_and(|(_, last)| last == token) {
@@ -337,30 +313,22 @@ impl<'a, G: GenServer> World<'a, G> {
         }
     }
 
-    /// Has a part take a step, and carries out what follows.
-    fn step(&mut self, id: &NodeId, step: impl FnOnce(&mut Engine, bool, &mut Out)) {
+    fn step(&mut self, id: &NodeId, input: Input) {
+        self.drive(id, |part, lease| part.handle(lease, input));
+    }
+
+    /// Gives a part an input or a frame, and carries out what follows.
+    fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Part, Leased)) {
         let is_member = self.view.contains(id) && !self.cut.contains(id);
-        let Some(process) = self.processes.get_mut(id) else {
+        let Some(Process { part, .. }) = self.processes.get_mut(id) else {
             return;
         };
-        let leased = is_member && process.part.view() == &self.view;
-        step(&mut process.part, leased, &mut process.out);
-        loop {
-            let Some(process) = self.processes.get_mut(id) else {
-                return;
-            };
-            let effects = std::mem::take(&mut process.out.effects);
-            let answers = std::mem::take(&mut process.out.answers);
-            if effects.is_empty() && answers.is_empty() {
-                break;
-            }
-            effects
-                .into_iter()
-                .for_each(|effect| self.effect(id, effect));
-            for (token, answer) in answers {
-                self.answer(token, &answer);
-            }
+        give(part, Leased::of(&self.view, is_member));
+        let effects: Vec<Effect> = std::iter::from_fn(|| part.next_effect()).collect();
+        if part.next_deadline() == Deadline::Now {
+            self.after(1, Event::Input(id.clone(), Input::Heal));
         }
+        effects.into_iter().for_each(|it| self.effect(id, it));
         self.send(id);
     }
 
@@ -370,37 +338,27 @@ impl<'a, G: GenServer> World<'a, G> {
             return;
         };
         match effect {
-            Effect::Send { to, msg } => process.out.exchange.outbox(&to).push(msg, usize::MAX),
-            Effect::Copy { to, key, awaited } => {
-                process.out.exchange.outbox(&to).copy(&key, awaited);
-            }
-            Effect::Start { key, gen_, data } => {
-                let ver = process.part.owned_state(&key).map_or(0, |(_, ver, _)| ver);
-                process.actor = Some((gen_, Player::new(hosting, data, ver)));
+            Effect::Start {
+                gen_, ver, data, ..
+            } => {
+                process.server = Some((gen_, AwakeServer::new(hosting, data, ver)));
                 process.running.clear();
             }
             Effect::Run { gen_, request, .. } => {
                 process.running.push_back(request);
                 self.after(delay, Event::Run(id.clone(), gen_));
             }
-            Effect::Stop { .. } => process.actor = None,
+            Effect::Stop { .. } => process.server = None,
             Effect::Answer { token, answer } => self.answer(token, &answer),
-            Effect::Broken(rule) | Effect::Refused { rule, .. } => {
-                panic!("a defect of statekeeper, not of your server: {rule}")
+            Effect::Broken(reason) | Effect::Refused { reason, .. } => {
+                panic!("a defect of statekeeper, not of your server: {reason}")
             }
-            Effect::Found { .. }
-            | Effect::Listed { .. }
-            | Effect::Changed(_)
-            | Effect::ShowView(_)
-            | Effect::WantView(_)
-            | Effect::Quiet => {}
-            Effect::Progress(epoch, progress) => {
-                if progress == Progress::Complete {
-                    // The node has no other part.
-                    let (leased, calm) = (false, Input::Calm(epoch));
-                    process.part.handle(leased, calm, &mut process.out);
-                }
+            // The node has no other part.
+            Effect::Progress(epoch, Progress::Complete) => {
+                self.after(0, Event::Input(id.clone(), Input::Calm(epoch)))
             }
+            // The others are for a membership, for links, and for clients of other kinds. None of them is here.
+            _ => {}
         }
     }
 
@@ -410,13 +368,9 @@ impl<'a, G: GenServer> World<'a, G> {
             return;
         };
         let (mut frame, mut sent) = (Frame::default(), Vec::new());
-        let part = &process.part;
-        for (peer, outbox) in process.out.exchange.outboxes() {
-            while outbox.is_ready(true)
-                && let Some(head) = outbox.fill(peer, part, true, &mut frame)
-            {
-                sent.push((peer.clone(), frame.finish(part.view().cluster, head)));
-            }
+        let cluster = process.part.engine().view().cluster;
+        while let Some((peer, head)) = process.part.next_frame(&mut OpenLinks, &mut frame) {
+            sent.push((peer.clone(), frame.finish(cluster, head)));
         }
         for (to, bytes) in sent {
             let arrives = self.now + self.roll(1..30);
@@ -433,7 +387,7 @@ impl<'a, G: GenServer> World<'a, G> {
         let Some(process) = self.processes.get_mut(id) else {
             return;
         };
-        let Some((_, player)) = process.actor.as_mut().filter(|(of, _)| *of == gen_) else {
+        let Some((_, server)) = process.server.as_mut().filter(|(of, _)| *of == gen_) else {
             return;
         };
         let Some(request) = process.running.pop_front() else {
@@ -442,30 +396,37 @@ impl<'a, G: GenServer> World<'a, G> {
         let instance = Instance::new(self.key.clone(), gen_, 0);
         let mut health = Health::Crashed;
         if !is_ended {
-            let served = finish(player, &instance, &self.home, &request);
+            let served = finish(server, &instance, &self.home, &request);
             health = served.health;
             let (key, ran) = (self.key.clone(), served.ran);
-            self.step(id, |part, leased, out| {
-                part.ran(leased, (&key, gen_), ran, out)
-            });
+            self.step(
+                id,
+                Input::Ran {
+                    key,
+                    gen_,
+                    ran,
+                    direct: None,
+                },
+            );
         }
         let Some(process) = self.processes.get_mut(id) else {
             return;
         };
-        if health != Health::Well && process.actor.as_ref().is_some_and(|(of, _)| *of == gen_) {
+        if health != Health::Well && process.server.as_ref().is_some_and(|(of, _)| *of == gen_) {
             if is_ended {
                 self.tell(format!("the server crashes on {}", id.name));
             }
             let process = self.processes.get_mut(id).expect("it runs");
-            process.actor = None;
+            process.server = None;
             process.running.clear();
             let exited = Input::Exited {
                 key: self.key.clone(),
                 gen_,
                 again: true,
             };
-            self.step(id, |part, leased, out| part.handle(leased, exited, out));
-            self.after(5, Event::Restart(id.clone(), gen_));
+            self.step(id, exited);
+            let key = self.key.clone();
+            self.after(5, Event::Input(id.clone(), Input::Restart { key, gen_ }));
         }
     }
 
@@ -499,9 +460,13 @@ impl<'a, G: GenServer> World<'a, G> {
         let at = self.roll(0..running.len() as u64) as usize;
         let request = call::of_encoded(RequestId(call as u128 + 1), &self.history[call].call);
         let key = self.key.clone();
-        self.step(&running[at], |part, _, out| {
-            part.ask(token, key, request, None, out)
-        });
+        let call = Input::Call {
+            token,
+            key,
+            request,
+            is_inside: false,
+        };
+        self.step(&running[at], call);
     }
 
     fn answer(&mut self, token: u64, answer: &Answer) {
@@ -527,8 +492,8 @@ impl<'a, G: GenServer> World<'a, G> {
     /// Whether all copies are in place, so that a node may be lost.
     fn is_calm(&self) -> bool {
         let is_whole = |id: &NodeId| {
-            let process = self.processes.get(id);
-            process.is_some_and(|it| it.part.view() == &self.view && it.part.is_complete())
+            let engine = self.processes.get(id).map(|it| it.part.engine());
+            engine.is_some_and(|it| it.view() == &self.view && it.is_complete())
         };
         self.cut.is_empty() && self.view.ids().all(is_whole)
     }
@@ -562,40 +527,37 @@ impl<'a, G: GenServer> World<'a, G> {
     /// The server goes to rest, if it has nothing to do.
     fn rest(&mut self) {
         let key = self.key.clone();
-        let owns = |process: &Process<G>| Some((process.id.clone(), process.part.owns(&key)?));
+        let owns =
+            |process: &Process<G>| Some((process.id.clone(), process.part.engine().owns(&key)?));
         let Some((id, gen_)) = self.processes.values().find_map(owns) else {
             return;
         };
         let process = self.processes.get_mut(&id).expect("it runs");
         let words = process
-            .actor
+            .server
             .as_ref()
-            .and_then(|(_, player)| player.last_words());
-        if let Some((data, ver)) = words
-            && !process.part.remember((&key, gen_), ver, data)
-        {
-            return;
-        }
-        self.step(&id, |part, leased, out| {
-            part.handle(leased, Input::Rest { key, gen_ }, out);
-        });
+            .and_then(|(_, server)| server.last_words());
+        self.step(&id, Input::Rest { key, gen_, words });
     }
 
     /// The members agree on the next view. Each hears of it when it does.
     fn decide(&mut self, view: View) {
         self.view = view.clone();
         for to in view.ids() {
-            let (to, view, delay) = (to.clone(), view.clone(), self.roll(1..60));
-            self.after(delay, Event::Install { to, view });
+            let (view, left, delay) = (view.clone(), Vec::new(), self.roll(1..60));
+            self.after(
+                delay,
+                Event::Input(to.clone(), Input::Install { view, left }),
+            );
         }
     }
 
     /// What one server that is never disturbed makes of a call.
     fn apply(&self, state: &Blob, call: &Blob) -> (Blob, Blob) {
-        let mut player = Player::new(Arc::clone(&self.hosting), state.clone(), 0);
+        let mut server = AwakeServer::new(Arc::clone(&self.hosting), state.clone(), 0);
         let instance = Instance::new(self.key.clone(), Epoch(1), 0);
         let request = call::without_id(call);
-        match finish(&mut player, &instance, &self.home, &request).ran {
+        match finish(&mut server, &instance, &self.home, &request).ran {
             Ran::Done { reply, data } => (data.unwrap_or_else(|| state.clone()), essence(&reply)),
             Ran::Unknown => unreachable!("it is no retry"),
         }
@@ -622,12 +584,12 @@ impl<'a, G: GenServer> World<'a, G> {
 
 /// Runs a handler to its end.
 fn finish<G: GenServer>(
-    player: &mut Player<G>,
+    server: &mut AwakeServer<G>,
     instance: &Instance,
     home: &Home,
     request: &Request,
 ) -> Served {
-    let mut serving = std::pin::pin!(player.serve(instance, home, request));
+    let mut serving = std::pin::pin!(server.serve(instance, home, request));
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     for _ in 0..YIELDS_MAX {
         if let std::task::Poll::Ready(served) = serving.as_mut().poll(&mut cx) {

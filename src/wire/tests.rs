@@ -7,6 +7,7 @@ mod samples;
 use proptest::prelude::*;
 
 use super::*;
+use crate::protocol::blob::Blob;
 use crate::protocol::part::Copies;
 
 const CLUSTER: ClusterId = ClusterId(7);
@@ -159,13 +160,6 @@ fn a_reward_of_a_name_of_16_bytes_costs_at_most_48_bytes() {
     assert!(frame.body.len() <= 48, "{}", frame.body.len());
 }
 
-#[test]
-fn a_backup_that_is_too_long_is_refused() {
-    let too_long = "x".repeat(BACKUP_BYTES_MAX);
-    assert!(encode(&too_long).is_err_and(|reason| reason.contains("the limit is")));
-    assert!(encode(&&too_long[8..]).is_ok());
-}
-
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..512), ours: bool) {
@@ -176,7 +170,7 @@ proptest! {
         if let Ok((.., messages)) = read_frame(&bytes) {
             let _ = messages.count();
         }
-        let _ = decode::<crate::protocol::snapshot::Snapshot>(&bytes);
+        let _ = crate::protocol::snapshot::Snapshot::decode(&bytes);
     }
 
     /// Changes, cuts or doubles a few bytes of valid frames. Such bytes get further into the decoder than random ones.

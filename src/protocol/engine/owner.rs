@@ -257,7 +257,8 @@ impl Engine {
         let parked = self.parks(&pending);
         let is_first = Self::wants(&self.wanted, &key).is_none();
         if is_first && !parked && self.can_serve(&self.me) {
-            let hint = hint.filter(|owner| *owner != self.me && self.can_serve(owner));
+            let is_active = |id: &_| self.can_serve(id) || self.planted.has(Defect::HintUnchecked);
+            let hint = hint.filter(|owner| *owner != self.me && is_active(owner));
             if let Some(owner) = hint.or_else(|| self.other_owner(&key)) {
                 return self.pass_on(key, owner, pending, out);
             }

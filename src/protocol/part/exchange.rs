@@ -1,58 +1,104 @@
 //! Exchanges messages with the same part of other nodes, many in each frame.
 //!
-//! ```text
-//!   machine ──▶ Out ──▶ Outbox of the peer ── fill ──▶ frame
-//!   frame ── receive ──▶ machine
-//! ```
-//! *A frame with requests of the protocol or with copies has a number.* The next such frame waits until the receiver
-//! acknowledges this one, and names the copies that it did not keep. So frames grow with the load, and one answer acknowledges
-//! many copies.
+//! Rule: **One frame in flight** (frames).
 //!
-//! *Copies count in one epoch.* The receiver keeps them only if it is in the epoch that the frame was sent in, and the sender
-//! counts them only if both are still in that epoch when the answer arrives. Otherwise the copies that are still missing are
-//! sent again under the new view.
+//! A frame with requests or copies *asks*: it has a number, and the next such frame waits until the receiver acknowledges this one. So
+//! frames grow with the load, and a single update never waits. This file owns the outboxes, and only reads the engine.
 
-use smallvec::SmallVec;
+use std::collections::VecDeque;
 
-use super::super::engine::Engine;
-use super::super::engine::PREFETCHED;
-use super::super::engine::{Answer, Msg};
-use super::super::engine::{Effect, Effects};
-use super::super::types::{Epoch, Key, NodeId};
-use super::frame::{Copies, Head, Read, Taken};
-use super::outbox::{Outbox, Sent};
+use super::super::engine::{Engine, Msg};
+use super::super::types::NodeId;
+use super::super::view::View;
+use super::effect::Effect;
+use super::frame::{FrameWriter, Head};
+use super::outbox::Outbox;
 use super::pace;
 
+/// What a part must know of the links to its peers. The parts of a node share these links, and their frames leave in groups.
+pub trait Links {
+    /// Whether the link can take one more frame.
+    fn has_room(&mut self, _peer: &NodeId) -> bool {
+        true
+    }
+
+    /// Whether the part may send a frame that asks. It may not while frames of other parts wait for their answers.
+    fn may_ask(&mut self, _peer: &NodeId) -> bool {
+        true
+    }
+
+    /// Notes that the part has nothing for a peer that has answered it. The frames of other parts need not wait for this part.
+    fn pass(&mut self, _peer: &NodeId) {}
+}
+
+/// Links that take every frame at once.
+#[derive(Debug)]
+pub struct OpenLinks;
+
+impl Links for OpenLinks {}
+
 /// The outboxes of a part, one for each peer.
-#[derive(Clone, Debug, Default)]
-pub struct Exchange {
-    /// A list, since there are few peers.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Exchange {
+    /// Sorted by peer. A list, since there are few peers.
     outboxes: Vec<(NodeId, Outbox)>,
+    /// The outbox that filled the last frame. The search for the next frame begins there.
+    at: usize,
+    /// Whether a tick has passed since all frames left. No frame waits longer than that for those of other parts.
+    is_overdue: bool,
 }
 
 impl Exchange {
     /// The outbox of this peer, which is created if there is none.
-    pub fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
-        let at = match self.outboxes.iter().position(|(id, _)| id == peer) {
-            Some(at) => at,
-            None => {
-                self.outboxes.push((peer.clone(), Outbox::default()));
-                self.outboxes.len() - 1
-            }
-        };
+    pub(super) fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
+        self.at = 0;
+        let at = self.outboxes.iter().position(|(id, _)| id == peer);
+        let at = at.unwrap_or_else(|| {
+            let at = self.outboxes.partition_point(|(id, _)| id < peer);
+            self.outboxes.insert(at, (peer.clone(), Outbox::default()));
+            at
+        });
         &mut self.outboxes[at].1
     }
 
-    /// All outboxes, with their peers.
-    pub fn outboxes(&mut self) -> impl Iterator<Item = (&NodeId, &mut Outbox)> {
-        self.outboxes
-            .iter_mut()
-            .map(|(peer, outbox)| (&*peer, outbox))
+    /// Fills a frame for the next peer that may get one.
+    pub(super) fn next_frame(
+        &mut self,
+        engine: &Engine,
+        links: &mut impl Links,
+        frame: &mut impl FrameWriter,
+    ) -> Option<(&NodeId, Head)> {
+        for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(self.at) {
+            let may_ask = outbox.would_ask() && (self.is_overdue || links.may_ask(peer));
+            let was_expected = outbox.was_expected();
+            if outbox.is_ready(may_ask)
+                && links.has_room(peer)
+                && let Some(head) = outbox.fill(peer, engine, may_ask, frame)
+            {
+                self.at = at;
+                return Some((peer, head));
+            }
+            if was_expected {
+                links.pass(peer);
+            }
+        }
+        (self.at, self.is_overdue) = (0, false);
+        None
     }
 
-    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and the machine sends the
+    /// Counts a tick, and gives up the frames that were not acknowledged in time.
+    pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
+        (self.at, self.is_overdue) = (0, true);
+        for (peer, outbox) in &mut self.outboxes {
+            if outbox.tick() {
+                effects.push_back(Effect::GaveUp(peer.clone()));
+            }
+        }
+    }
+
+    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and the engine sends the
     /// messages again that still matter.
-    pub fn disconnected(&mut self, peer: &NodeId) {
+    pub(super) fn disconnected(&mut self, peer: &NodeId) {
         let mut outboxes = self.outboxes.iter_mut();
         if let Some((_, outbox)) = outboxes.find(|(id, _)| id == peer) {
             outbox.disconnected();
@@ -60,156 +106,31 @@ impl Exchange {
     }
 
     /// Whether every peer can take more copies that no client waits for.
-    pub fn has_room_to_heal(&self) -> bool {
+    pub(super) fn has_room_to_heal(&self) -> bool {
         let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.heals() < pace::AHEAD_MAX;
         self.outboxes.iter().all(has_room)
     }
 
     /// Clears all outboxes at an install, since their messages belong to the view before.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.outboxes
             .iter_mut()
             .for_each(|(_, outbox)| outbox.clear());
     }
 
-    /// Forgets all but these peers.
-    pub fn retain(&mut self, is_member: impl Fn(&NodeId) -> bool) {
-        self.outboxes.retain(|(peer, _)| is_member(peer));
-    }
-}
-
-/// The effects of a part, sorted by their destination.
-#[derive(Debug, Default)]
-pub struct Out {
-    /// Everything but copies and answers.
-    pub effects: Vec<Effect>,
-    /// The answers for clients, by their tokens.
-    pub answers: Vec<(u64, Answer)>,
-    /// The messages and copies for other nodes.
-    pub exchange: Exchange,
-}
-
-impl Effects for Out {
-    fn push(&mut self, effect: Effect) {
-        self.effects.push(effect);
+    /// Forgets the peers that are not in this view.
+    pub(super) fn keep_members(&mut self, view: &View) {
+        self.at = 0;
+        self.outboxes.retain(|(peer, _)| view.contains(peer));
     }
 
-    fn copy(&mut self, to: &NodeId, key: &Key, awaited: bool) {
-        self.exchange.outbox(to).copy(key, awaited);
+    pub(super) fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
+        let outboxes = self.outboxes.iter();
+        outboxes.filter_map(|(peer, outbox)| outbox.is_ready(true).then_some(peer))
     }
 
-    fn answer(&mut self, token: u64, answer: Answer) {
-        self.answers.push((token, answer));
+    pub(super) fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
+        let outboxes = self.outboxes.iter();
+        outboxes.flat_map(|(peer, outbox)| outbox.answers().map(move |msg| (peer, msg)))
     }
-}
-
-impl Engine {
-    /// Handles a frame from this part's own cluster.
-    ///
-    /// # Errors
-    /// Returns the error of the first message that cannot be read. The messages before it count.
-    pub fn take_in<'a, E>(
-        &mut self,
-        leased: bool,
-        from: &NodeId,
-        head: Head,
-        messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
-        out: &mut Out,
-    ) -> Result<(), E> {
-        let same_epoch = head.epoch == self.epoch();
-        if let Some(Taken { number, copies }) = head.taken {
-            let outbox = out.exchange.outbox(from);
-            let sent = outbox.acked(number, self.planted());
-            let count = sent.len();
-            let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
-            outbox.keep(kept.as_deref().filter(|kept| kept.len() == count));
-            if let Some(kept) = kept {
-                self.kept(leased, from, &kept, out);
-            }
-        }
-        let mut except = Vec::new();
-        let read = self.read(leased, (from, head.epoch), messages, &mut except, out);
-        if head.number > 0 {
-            let copies = match same_epoch && read.is_ok() {
-                true => Copies::Kept { except },
-                false => Copies::Void,
-            };
-            let number = head.number;
-            let outbox = out.exchange.outbox(from);
-            outbox.owe_ack(Taken { number, copies });
-        }
-        read
-    }
-
-    /// Handles the messages of a frame. Adds the places of the copies that we do not keep to `except`.
-    fn read<'a, E>(
-        &mut self,
-        leased: bool,
-        (from, epoch): (&NodeId, Epoch),
-        messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
-        except: &mut Vec<u32>,
-        out: &mut Out,
-    ) -> Result<(), E> {
-        let mut messages = messages.into_iter();
-        let same_epoch = epoch == self.epoch();
-        let mut place = 0;
-        let mut near = SmallVec::<[_; PREFETCHED]>::new();
-        loop {
-            near.extend(messages.by_ref().take(PREFETCHED));
-            if near.is_empty() {
-                return Ok(());
-            }
-            self.prefetch(near.iter().flatten().filter_map(Read::key));
-            for read in near.drain(..) {
-                match read? {
-                    Read::Copy(key, copied) if same_epoch => {
-                        if !self.keep(from, key, copied, out) {
-                            except.push(place);
-                        }
-                        place += 1;
-                    }
-                    Read::Other(Msg::Patch(patch)) if same_epoch => {
-                        if !self.patch(from, &patch, out) {
-                            except.push(place);
-                        }
-                        place += 1;
-                    }
-                    Read::Copy(key, copied) => {
-                        let msg = copied.to_msg(key.to_key());
-                        self.receive(leased, from, epoch, msg, out);
-                    }
-                    Read::Other(msg) => self.receive(leased, from, epoch, msg, out),
-                    Read::NotKnown { what, is_copy } => {
-                        if is_copy {
-                            except.push(place);
-                            place += 1;
-                        }
-                        if self.view().contains(from) {
-                            let (to, msg) = (from.clone(), Msg::NotKnown(what));
-                            Effects::push(out, Effect::Send { to, msg });
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Which copies of a frame its receiver has kept. None if they are void.
-fn without_exceptions(mut copies: Vec<Sent>, answer: Copies) -> Option<Vec<Sent>> {
-    let Copies::Kept { except } = answer else {
-        return None;
-    };
-    if !except.is_sorted_by(|a, b| a < b) {
-        return None;
-    }
-    // From the last to the first, so that the earlier places stay valid.
-    for place in except.into_iter().rev() {
-        if let Ok(place) = usize::try_from(place)
-            && place < copies.len()
-        {
-            copies.swap_remove(place);
-        }
-    }
-    Some(copies)
 }

@@ -2,13 +2,26 @@
 
 use super::super::engine::{Copied, Msg};
 use super::super::growing::NotKnown;
-use super::super::types::{Epoch, Key, KeyRef};
+use super::super::types::{ClusterId, Epoch, Key, KeyRef, NodeId};
 
 /// The most bytes of messages in one frame before the next one is begun. A message may be larger by itself.
 pub const FRAME_BYTES: usize = 256 * 1024;
 
+/// A frame of a peer.
+#[derive(Debug)]
+pub struct Arrived<'a, M> {
+    /// The sender.
+    pub from: &'a NodeId,
+    /// The sender's cluster.
+    pub cluster: ClusterId,
+    /// The header.
+    pub head: Head,
+    /// The messages, each as a [`Read`] or as the reason why it cannot be read.
+    pub messages: M,
+}
+
 /// The header of a frame.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Head {
     /// The epoch of the messages, and of the acknowledgement in `taken`.
     pub epoch: Epoch,

@@ -6,8 +6,8 @@ use crate::protocol::engine::Index;
 use crate::protocol::types::{Key, KeyRef};
 
 /// Keys in the order in which they came, each at most once.
-#[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Keys {
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Keys {
     /// Also has some keys that were taken out.
     order: VecDeque<Key>,
     /// The hashes of the queued keys. Of two keys with the same hash, only one is queued. The other is not lost: a part queues
@@ -16,14 +16,14 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    pub(crate) fn push(&mut self, key: &Key) {
+    pub(super) fn push(&mut self, key: &Key) {
         if !self.contains(key) {
             self.queued.insert(key.hash(), ());
             self.order.push_back(key.clone());
         }
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Key> {
+    pub(super) fn pop(&mut self) -> Option<Key> {
         loop {
             let key = self.order.pop_front()?;
             if self.queued.remove(key.hash()).is_some() {
@@ -32,24 +32,24 @@ impl Keys {
         }
     }
 
-    pub(crate) fn remove(&mut self, key: &Key) {
+    pub(super) fn remove(&mut self, key: &Key) {
         self.queued.remove(key.hash());
     }
 
-    pub(crate) fn contains(&self, key: &Key) -> bool {
+    pub(super) fn contains(&self, key: &Key) -> bool {
         self.queued.get(key.hash()).is_some()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queued.is_empty()
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.queued.len()
     }
 
     /// The next keys, and some that were taken out.
-    pub(crate) fn ahead(&self) -> impl Iterator<Item = KeyRef<'_>> {
+    pub(super) fn ahead(&self) -> impl Iterator<Item = KeyRef<'_>> {
         self.order.iter().map(Key::borrowed)
     }
 }

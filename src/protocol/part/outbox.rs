@@ -6,10 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::super::defect::{Defect, Planted};
-use super::super::engine::Bases;
-use super::super::engine::Engine;
-use super::super::engine::Msg;
-use super::super::engine::PREFETCHED;
+use super::super::engine::{Bases, Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{Copies, FrameWriter, Head, Taken};
 use super::keys::Keys;
@@ -48,7 +45,7 @@ impl Ask {
 pub(super) type Sent = (Key, (bool, Epoch, u64));
 
 /// A frame that the peer has not acknowledged yet.
-#[derive(Clone, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Flight {
     number: u64,
     /// The copies in it, in order.
@@ -58,8 +55,8 @@ struct Flight {
 }
 
 /// The queue towards one peer.
-#[derive(Clone, Hash, Debug, Default)]
-pub struct Outbox {
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Outbox {
     /// The number of the last frame that had one.
     number: u64,
     /// Frames of the peer that we took in and have not acknowledged yet.
@@ -85,7 +82,7 @@ pub struct Outbox {
 impl Outbox {
     /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are dropped: the peer asks again for
     /// what still matters.
-    pub fn push(&mut self, msg: Msg, bytes_max: usize) {
+    pub(super) fn push(&mut self, msg: Msg, bytes_max: usize) {
         if msg.is_answer() {
             let bytes = msg.weight();
             if self.answers.is_empty() || self.answers_bytes + bytes <= bytes_max {
@@ -98,13 +95,18 @@ impl Outbox {
     }
 
     /// Notes that the peer must get the latest state of a key; `awaited`: a client waits for that.
-    pub fn copy(&mut self, key: &Key, awaited: bool) {
+    pub(super) fn copy(&mut self, key: &Key, awaited: bool) {
         if awaited {
             self.heals.remove(key);
             self.puts.push(key);
         } else if !self.puts.contains(key) {
             self.heals.push(key);
         }
+    }
+
+    /// The answers that wait, the oldest first.
+    pub(super) fn answers(&self) -> impl Iterator<Item = &Msg> {
+        self.answers.iter()
     }
 
     /// How many keys are queued that no client waits for.
@@ -132,7 +134,7 @@ impl Outbox {
     }
 
     /// Whether other parts may wait until this part sends a frame or passes. The caller must do one of the two now.
-    pub fn was_expected(&mut self) -> bool {
+    pub(super) fn was_expected(&mut self) -> bool {
         std::mem::take(&mut self.expected)
     }
 
@@ -170,7 +172,7 @@ impl Outbox {
 
     /// Counts a tick. Returns whether we give up the frame in flight now: the peer dropped it because it lacked our view. Also
     /// frees the memory of queues that were long and are empty now.
-    pub fn tick(&mut self) -> bool {
+    pub(super) fn tick(&mut self) -> bool {
         let was_in_flight = self.is_in_flight();
         if was_in_flight && let Some(flight) = self.flights.back_mut() {
             flight.waited += 1;
@@ -188,16 +190,16 @@ impl Outbox {
         was_in_flight && !self.is_in_flight()
     }
 
-    /// Clears the outbox, since the peer is not connected. When it is connected again, the machine sends the messages again
+    /// Clears the outbox, since the peer is not connected. When it is connected again, the engine sends the messages again
     /// that still matter.
-    pub fn disconnected(&mut self) {
+    pub(super) fn disconnected(&mut self) {
         *self = Self {
             number: self.number,
             ..Self::default()
         };
     }
 
-    /// Clears the queues: the view has changed, and copies in earlier frames are void. The machine sends the messages again
+    /// Clears the queues: the view has changed, and copies in earlier frames are void. The engine sends the messages again
     /// that still matter.
     pub(super) fn clear(&mut self) {
         for taken in &mut self.taken {
@@ -216,12 +218,12 @@ impl Outbox {
     }
 
     /// Whether there is something to send now. With `may_ask`, this includes messages that the peer must acknowledge.
-    pub fn is_ready(&self, may_ask: bool) -> bool {
+    pub(super) fn is_ready(&self, may_ask: bool) -> bool {
         !self.taken.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
     }
 
     /// Whether requests or copies wait, and no frame is in flight.
-    pub fn would_ask(&self) -> bool {
+    pub(super) fn would_ask(&self) -> bool {
         self.is_waiting() && !self.is_in_flight()
     }
 
@@ -231,10 +233,10 @@ impl Outbox {
     }
 
     /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there is nothing to send.
-    pub fn fill(
+    pub(super) fn fill(
         &mut self,
         peer: &NodeId,
-        machine: &Engine,
+        engine: &Engine,
         may_ask: bool,
         frame: &mut impl FrameWriter,
     ) -> Option<Head> {
@@ -246,7 +248,7 @@ impl Outbox {
         let mut number = 0;
         if may_ask && !self.is_in_flight() && !frame.is_full() {
             let answers = frame.len();
-            let copies = self.ask(peer, machine, frame);
+            let copies = self.ask(peer, engine, frame);
             if frame.len() > answers {
                 self.number += 1;
                 number = self.number;
@@ -255,7 +257,7 @@ impl Outbox {
         }
         let taken = self.taken.pop_front();
         (!frame.is_empty() || taken.is_some()).then(|| Head {
-            epoch: machine.epoch(),
+            epoch: engine.epoch(),
             number,
             taken,
         })
@@ -263,7 +265,7 @@ impl Outbox {
 
     /// Fills a frame with requests, then with copies that clients wait for, then with some that heal the cluster. Returns the
     /// copies.
-    fn ask(&mut self, peer: &NodeId, machine: &Engine, frame: &mut impl FrameWriter) -> Vec<Sent> {
+    fn ask(&mut self, peer: &NodeId, engine: &Engine, frame: &mut impl FrameWriter) -> Vec<Sent> {
         let (mut copies, mut awaited, begun) = (Vec::new(), 0, frame.len());
         while !frame.is_full()
             && let Some(request) = self.next_request()
@@ -273,8 +275,8 @@ impl Outbox {
         }
         let bases = &mut self.bases;
         let mut copy = |frame: &mut _, key: Key| {
-            if let Some(copied) = machine.copy_of(&key, peer) {
-                match machine.patch_of((&key, peer), copied, bases) {
+            if let Some(copied) = engine.copy_of(&key, peer) {
+                match engine.patch_of((&key, peer), copied, bases) {
                     Some(patch) => FrameWriter::push_copy(frame, &Msg::Patch(patch)),
                     None => FrameWriter::copy(frame, &key, copied),
                 }
@@ -282,7 +284,7 @@ impl Outbox {
             }
         };
         while !frame.is_full() && !self.puts.is_empty() {
-            machine.prefetch(self.puts.ahead().take(PREFETCHED));
+            engine.prefetch(self.puts.ahead().take(PREFETCHED));
             for _ in 0..PREFETCHED {
                 if frame.is_full() {
                     break;
@@ -293,13 +295,13 @@ impl Outbox {
             }
         }
         let healing = frame.len();
-        let is_asked = machine.held_bytes() > 0;
-        let hurries = !machine.view().leaving.is_empty();
+        let is_asked = engine.held_bytes() > 0;
+        let hurries = !engine.view().leaving.is_empty();
         let Pace { count, bytes } = Pace::beside(awaited, healing - begun, is_asked, hurries);
         for number in 0..count {
             if number % PREFETCHED == 0 {
                 let ahead = self.heals.ahead();
-                machine.prefetch(ahead.take(PREFETCHED.min(count - number)));
+                engine.prefetch(ahead.take(PREFETCHED.min(count - number)));
             }
             let Some(key) = self.heals.pop() else { break };
             copy(frame, key);

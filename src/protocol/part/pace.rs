@@ -2,6 +2,8 @@
 //! meanwhile. So a frame has about as many of these copies as messages that clients wait for. Clients then keep about half of a
 //! busy machine, however many they are and wherever the copies go, and a busy node heals no slower. The next copies wait until
 //! the peer has acknowledged this frame.
+//!
+//! Rule: **Pace** (frames).
 
 use super::frame::FRAME_BYTES;
 

@@ -4,13 +4,15 @@
 //! The types below are those of that later release, as far as a test needs them. A variant whose name begins with an underscore only
 //! keeps its place.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::super::*;
-use crate::protocol::engine::{Answer, Effect, Engine, Request};
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{Greeting, Role, Terms};
-use crate::protocol::part::Out;
+use crate::protocol::part::{Arrived, Leased, OpenLinks, Part, Settings};
 use crate::protocol::ring::Ring;
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
@@ -390,7 +392,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
         members: vec![member("a@h"), member("b@h")],
         ..View::alone(ClusterId(1), member("a@h"))
     };
-    let mut part = Engine::new(keeper, view, 1, usize::MAX, 0);
+    let mut part = Part::new(keeper, view, Settings::default());
     let key = |name: &str| Key::new(Kind::of("player"), name);
     let mut frame = Frame::default();
     let put = |frame: &mut Frame, name: &str| {
@@ -420,26 +422,28 @@ fn of_a_frame_with_new_messages_all_others_count() {
     };
     let bytes = frame.finish(ClusterId(1), head);
 
-    let (_, head, messages) = read_frame(&bytes).expect("a frame");
-    let mut out = Out::default();
-    let read = part.take_in(true, &owner, head, messages, &mut out);
+    let (cluster, head, messages) = read_frame(&bytes).expect("a frame");
+    let read = part.take_in(
+        Leased::NO,
+        Arrived {
+            from: &owner,
+            cluster,
+            head,
+            messages,
+        },
+    );
     assert_eq!(read, Ok(()));
     for name in ["one", "two"] {
-        assert!(part.record(&key(name)).is_some(), "{name}");
+        assert!(part.engine().record(&key(name)).is_some(), "{name}");
     }
-    let mut answer = Frame::default();
-    let outbox = out.exchange.outbox(&owner);
-    let head = outbox.fill(&owner, &part, true, &mut answer);
-    let taken = head
-        .and_then(|head| head.taken)
-        .expect("an acknowledgement");
-    assert_eq!(taken.copies, Copies::Kept { except: vec![1] });
-    let refused = out.effects.iter().filter_map(|effect| match effect {
-        Effect::Send {
-            msg: Msg::NotKnown(what),
-            ..
-        } => Some((what.kind, what.token)),
+    let refused = part.queued_answers().filter_map(|(_, msg)| match msg {
+        Msg::NotKnown(what) => Some((what.kind, what.token)),
         _ => None,
     });
     assert!(refused.eq([(60, 7), (61, 8)]));
+    let answer = part.next_frame(&mut OpenLinks, &mut frame);
+    let taken = answer
+        .and_then(|(_, head)| head.taken)
+        .expect("an acknowledgement");
+    assert_eq!(taken.copies, Copies::Kept { except: vec![1] });
 }

@@ -5,9 +5,11 @@ use super::recorded::{check, check_growing, check_whole};
 use crate::call::{self, CallFailure, Passing, Question};
 use crate::error::Crash;
 use crate::protocol::agreement::{self, Ballot};
+use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, Piece};
 use crate::protocol::engine::{Answer, Located, Page, Patch, Report, Request};
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
+use crate::protocol::part::requests;
 use crate::protocol::ring::{Ids, RING_LEN, Ring};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
@@ -485,8 +487,8 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
             call::of_encoded(RequestId(1 << 100), b"\x01"),
         ),
         ("delete", call::delete()),
-        ("the call of a timer", call::timer(1_700_000_000_000)),
-        ("say which version", call::watch(&node)),
+        ("the call of a timer", requests::timer(1_700_000_000_000)),
+        ("say which version", requests::watch(&node)),
         ("for whom do you wait", question.request()),
         ("a call of which nodes died", condemned),
     ];

@@ -12,13 +12,13 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 type Version = (Epoch, u64, Blob);
 
 /// The large states that were sent to one peer.
-#[derive(Clone, Hash, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Bases {
     of: BTreeMap<Key, Base>,
     bytes: usize,
 }
 
-#[derive(Clone, Hash, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Base {
     /// The last version that the peer has acknowledged.
     acked: Option<Version>,

@@ -1,8 +1,8 @@
-//! One player: a key of a [`GenServer`], its living state, and how it handles one request after the other. If a request changes
-//! the state, the player's part of the key space backs the state up before the client gets the reply.
+//! One server: a key of a [`GenServer`], its living state, and how it handles one request after the other. If a request changes
+//! the state, the server's part of the key space backs the state up before the client gets the reply.
 //!
-//! A panic ends the player: the report is an outcome like a reply, the state is gone, and the supervisor starts the player
-//! again from the last backup. [`player_slot`](super::player_slot) runs the players.
+//! A panic ends the server: the report is an outcome like a reply, the state is gone, and the supervisor starts the server
+//! again from the last backup. [`server_slot`](super::server_slot) runs the servers.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,39 +11,35 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use futures_util::FutureExt;
 use serde::Serialize;
 
-use crate::call::{self, CallFailure, Calls, Cast, Operation, REASON_MAX, Version, Waiting};
+use crate::call::{self, CallFailure, Calls, Operation, REASON_MAX, Version, Waiting};
 use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::error::Crash;
-use crate::gen_server::{Answer, BoxError, Context, GenServer, NewTimer};
+use crate::gen_server::{Answer, BoxError, Context, GenServer};
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::ring::{Ids, REMEMBERED_MS};
+use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, NewTimer, Retry};
 use crate::protocol::snapshot::Timer;
 use crate::protocol::types::Epoch;
 
-use super::backup::{Backup, Change};
 use super::condemned;
 use super::contain::{contained, discard};
 use super::instance::Instance;
 use super::part::Home;
 
-/// For how long a timer rings again if its handler could not reach another server. The ids of the handler's calls count as long.
-const RINGS_MS: u64 = REMEMBERED_MS;
-
-/// A server type, which all its players share.
+/// A server type, which all its servers share.
 pub(crate) struct Hosting<G> {
-    pub(super) server: G,
-    /// How many states its players have written.
+    pub(super) handlers: G,
+    /// How many states its servers have written.
     states: AtomicU64,
     /// How many handlers have said that they had changed nothing.
     reads: AtomicU64,
 }
 
-/// One player.
-pub(crate) struct Player<G: GenServer> {
+/// One server.
+pub(crate) struct AwakeServer<G: GenServer> {
     hosting: Arc<Hosting<G>>,
     content: Content<G::State>,
 }
@@ -57,9 +53,9 @@ enum Content<S> {
 
 struct Live<S> {
     backup: Backup,
-    /// The way to other players. A running handler has it.
+    /// The way to other servers. A running handler has it.
     calls: Option<Arc<dyn Calls>>,
-    /// None until the player has come up, and after an error of its handler.
+    /// None until the server has come up, and after an error of its handler.
     state: Option<State<S>>,
 }
 
@@ -95,25 +91,25 @@ pub(crate) struct Served {
     pub(crate) ran: Ran,
     /// The version of the backup now, as the part will count it.
     pub(super) ver: u64,
-    /// The condition of the player now.
+    /// The condition of the server now.
     pub(crate) health: Health,
     /// Calls that leave when all keepers have this version.
     pub(super) casts: Vec<Cast>,
 }
 
-/// The condition of a player after a request.
+/// The condition of a server after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Health {
     Well,
-    /// The request made the player panic. Its successor will be well.
+    /// The request made the server panic. Its successor will be well.
     Crashed,
-    /// The player could not come up: `init` panicked, or the backup cannot be read. Its successor may fail in the same way.
+    /// The server could not come up: `init` panicked, or the backup cannot be read. Its successor may fail in the same way.
     Unfit,
 }
 
-impl<G: GenServer> Drop for Player<G> {
+impl<G: GenServer> Drop for AwakeServer<G> {
     fn drop(&mut self) {
-        // A player may be dropped under any lock, but not the user's state, whose destructor may block.
+        // A server may be dropped under any lock, but not the user's state, whose destructor may block.
         let content = std::mem::replace(&mut self.content, Content::Encoded(Blob::EMPTY, 0));
         if let Content::Live(live) = content {
             discard(live.state.map(|state| state.value));
@@ -122,9 +118,9 @@ impl<G: GenServer> Drop for Player<G> {
 }
 
 impl<G: GenServer> Hosting<G> {
-    pub(crate) fn new(server: G) -> Self {
+    pub(crate) fn new(handlers: G) -> Self {
         Self {
-            server,
+            handlers,
             states: AtomicU64::new(0),
             reads: AtomicU64::new(0),
         }
@@ -143,7 +139,7 @@ impl<G: GenServer> Hosting<G> {
         let mut call = encoding::read(call)?;
         let state = state.map(|state| encoding::read_state(G::VERSION, state));
         let mut state = state.transpose()?;
-        self.server.redact(state.as_mut(), &mut call);
+        self.handlers.redact(state.as_mut(), &mut call);
         let blanked = state
             .as_ref()
             .map(|state| encoding::write_state(G::VERSION, state));
@@ -163,8 +159,8 @@ impl<G: GenServer> Hosting<G> {
     }
 }
 
-impl<G: GenServer> Player<G> {
-    /// Creates a player from `data`, its encoded backup with the version `ver`.
+impl<G: GenServer> AwakeServer<G> {
+    /// Creates a server from `data`, its encoded backup with the version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
         let content = Content::Encoded(data, ver);
         Self { hosting, content }
@@ -196,7 +192,7 @@ impl<G: GenServer> Player<G> {
             }
         };
         let ver = match &self.content {
-            Content::Live(live) => live.backup.ver,
+            Content::Live(live) => live.backup.ver(),
             Content::Encoded(_, ver) => *ver,
         };
         Served {
@@ -228,8 +224,8 @@ impl<G: GenServer> Player<G> {
         let Content::Live(live) = &mut self.content else {
             unreachable!("it was just born");
         };
-        if let Some(ran) = live.known(request) {
-            return (ran, Vec::new());
+        if let Some(retry) = live.backup.of_retry(request) {
+            return (of_retry(retry), Vec::new());
         }
         let mut timer = None;
         let done = match Operation::read(request.call()) {
@@ -240,11 +236,11 @@ impl<G: GenServer> Player<G> {
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Whom) => live.whom(),
             Some(Operation::Version) => live.version(instance.gen_),
-            Some(Operation::Timer(now)) => match live.backup.due_call(now) {
-                Some(call) => {
-                    timer = live.backup.timer.clone();
+            Some(Operation::Timer(now)) => match live.backup.due_timer(now) {
+                Some(due) => {
+                    let call = &timer.insert(due).call;
                     let nobody = Waiting::new();
-                    let handled = live.handle(&self.hosting, instance, home, nobody, &call);
+                    let handled = live.handle(&self.hosting, instance, home, nobody, call);
                     handled.await
                 }
                 None => Ok(Done::without_handler(Answer::NONE.outcome, Change::None)),
@@ -259,9 +255,9 @@ impl<G: GenServer> Player<G> {
             }),
         };
         let written = done.and_then(|done| {
-            let data = live
-                .backup
-                .write(request, &done.reply, done.change, done.timer, false);
+            let data =
+                live.backup
+                    .write(request, &done.reply, done.change, done.timer, clock::now_ms);
             let data = data.map_err(|reason| state_failed(name, &reason))?;
             Ok((done.reply, data, done.casts))
         });
@@ -285,7 +281,7 @@ impl<G: GenServer> Player<G> {
             return;
         }
         // User code blanks what the file must not have.
-        let blank = async { self.hosting.blanked(backup.state.as_ref(), call) };
+        let blank = async { self.hosting.blanked(backup.state(), call) };
         let Some(Ok(Ok((state, call)))) = contained(None, pin!(blank)).now_or_never() else {
             return;
         };
@@ -293,7 +289,7 @@ impl<G: GenServer> Player<G> {
             release: home.release.clone(),
             server: G::NAME.to_owned(),
             key: instance.key.name().to_owned(),
-            version: backup.next_version(instance.gen_),
+            version: next_version(backup, instance.gen_),
             reason: reason.to_owned(),
             state,
             call,
@@ -333,33 +329,23 @@ impl<G: GenServer> Player<G> {
                     Some(_) => Health::Crashed,
                     None => Health::Unfit,
                 };
-                // If the backup has no room for the report, a copy of the request is carried out, and fails, again.
-                let data = backup.write(request, &reply, Change::None, NewTimer::Same, true);
-                (data.ok().flatten(), health)
+                let data = backup.fail(request, &reply, Failure::Crash, clock::now_ms);
+                (data, health)
             }
         };
         (Ran::Done { reply, data }, health)
     }
 
     /// See [`Backup::last_words`].
-    pub(crate) fn last_words(&self) -> Option<(Blob, u64)> {
+    pub(crate) fn last_words(&self) -> Option<LastWords> {
         match &self.content {
-            Content::Live(live) => live.backup.last_words(),
+            Content::Live(live) => live.backup.last_words(clock::now_ms),
             Content::Encoded(..) => None,
         }
     }
 }
 
 impl<S: Serialize + Send + 'static> Live<S> {
-    /// The outcome of a request that was handled before.
-    fn known(&self, request: &Request) -> Option<Ran> {
-        let ids = request.ids();
-        let known = self.backup.of_retry(ids);
-        // A try that may be retried is remembered under the id of its node alone: see `failed`.
-        let of_node = Ids { once: None, ..ids };
-        known.or_else(|| self.backup.of_retry(ids.id.and(ids.once).map(|_| of_node)?))
-    }
-
     /// Remembers that a request failed. `timer` is the one that asked for it.
     fn failed(
         &mut self,
@@ -369,18 +355,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> (Blob, Option<Blob>) {
         // The handler may have changed the state before it failed. The next call reads the backup.
         discard(self.state.take());
-        let mut request = request.clone();
-        if let CallFailure::Passing(_) = failure {
-            // The client may retry, and a timer rings again a second later. But no copy of this try may be carried out.
-            request.once = false;
-            let again = timer.filter(|timer| clock::now_ms() < timer.due.saturating_add(RINGS_MS));
-            self.backup.timer = again.or(self.backup.timer.take());
-        }
         let reply = call::failed(failure);
-        let (same, timer) = (Change::None, NewTimer::Same);
-        // If the backup has no room for the failure, a copy of the request is carried out, and may not fail again.
-        let data = self.backup.write(&request, &reply, same, timer, false);
-        (reply, data.ok().flatten())
+        let failure = match failure {
+            CallFailure::Passing(_) => Failure::Passing(timer),
+            _ => Failure::Final,
+        };
+        let data = self.backup.fail(request, &reply, failure, clock::now_ms);
+        (reply, data)
     }
 
     /// Runs the handler of the server type.
@@ -400,14 +381,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let name = instance.key.name();
         let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
         let call = encoding::read(call).map_err(unread)?;
-        let next = backup.next_version(instance.gen_);
+        let next = next_version(backup, instance.gen_);
         let others = calls.take();
         let others = others.unwrap_or_else(|| Arc::clone(&home.calls));
         let mut cx = Context::new(&instance.key, next, others, waiting);
-        let State { value, written } = match (&mut *state, &backup.state) {
+        let State { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
-                let value = hosting.server.init(&cx).await.map_err(failed(&cx))?;
+                let value = hosting.handlers.init(&cx).await.map_err(failed(&cx))?;
                 let written = None;
                 state.insert(State { value, written })
             }
@@ -418,7 +399,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         };
         // If this release cannot read the call or the state, the timer stays for one that can.
         backup.end_timer();
-        let handled = hosting.server.handle_call(&cx, call, value).await;
+        let handled = hosting.handlers.handle_call(&cx, call, value).await;
         let Answer {
             outcome: reply,
             is_unchanged,
@@ -428,7 +409,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         *calls = cx.take_calls();
         if cx.deletes() {
             discard(state.take());
-            let change = match backup.state {
+            let change = match backup.state() {
                 Some(_) => Change::Deleted,
                 None => Change::None,
             };
@@ -439,7 +420,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 casts,
             });
         }
-        let is_read = is_unchanged && backup.state.is_some();
+        let is_read = is_unchanged && backup.state().is_some();
         if is_read && !cfg!(debug_assertions) && !is_due(&hosting.reads) {
             return Ok(Done {
                 reply,
@@ -450,7 +431,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         let now = encoding::write_state(G::VERSION, value);
         let now = now.map_err(|reason| state_failed(name, &reason))?;
-        let before = written.as_deref().or(backup.state.as_ref());
+        let before = written.as_deref().or(backup.state());
         // The first call always writes the state.
         let is_changed = before != Some(&now);
         if is_read && is_changed {
@@ -483,7 +464,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     fn version(&self, gen_: Epoch) -> Result<Done, CallFailure> {
         let version = Version {
             generation: gen_.0,
-            number: self.backup.ver,
+            number: self.backup.ver(),
         };
         let reply = call::answered(&version).map_err(CallFailure::Codec)?;
         Ok(Done::without_handler(reply, Change::None))
@@ -492,13 +473,35 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// Deletes the state. It is not decoded, so that a broken one can be deleted as well.
     fn delete(&mut self) -> Result<Done, CallFailure> {
         discard(self.state.take());
-        let existed = self.backup.state.is_some();
+        let existed = self.backup.state().is_some();
         let change = match existed {
             true => Change::Deleted,
             false => Change::None,
         };
         let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
         Ok(Done::without_handler(reply, change))
+    }
+}
+
+/// The outcome of a request that the server has seen before. Even if it has forgotten the reply, the client need not ask again.
+fn of_retry(retry: Retry) -> Ran {
+    let reply = match retry {
+        Retry::Replied(reply) => reply,
+        Retry::CarriedOut => call::failed(&CallFailure::Forgotten),
+        Retry::Failed => {
+            let reason = "the reason is forgotten, many calls came since";
+            call::failed(&CallFailure::Failed(reason.to_owned()))
+        }
+        Retry::Unknown => return Ran::Unknown,
+    };
+    Ran::Done { reply, data: None }
+}
+
+/// The version after a request that changes the state.
+fn next_version(backup: &Backup, gen_: Epoch) -> Version {
+    Version {
+        generation: gen_.0,
+        number: backup.ver() + 1,
     }
 }
 
@@ -527,5 +530,5 @@ fn report(home: &Home, crash: &Crash) {
 }
 
 #[cfg(test)]
-#[path = "player_tests.rs"]
+#[path = "server_tests.rs"]
 mod tests;

@@ -1,4 +1,4 @@
-//! What a player remembers of requests that failed.
+//! What a server remembers of requests that failed.
 
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -11,11 +11,12 @@ use crate::call::Asked;
 use crate::error::CallError;
 use crate::gen_server::ReplyTo;
 use crate::protocol::blob::Raw;
+use crate::protocol::part::requests;
+use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::ring::Ring;
 use crate::protocol::snapshot::{self, Content, SnapshotRef};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName, RequestId};
 use crate::sync::{Mutex, lock};
-use crate::wire;
 
 /// Calls another server the first time, and counts how often it is called.
 struct Asking(AtomicUsize);
@@ -84,7 +85,7 @@ fn home(calls: Arc<Silence>) -> Home {
 #[tokio::test]
 async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-    let mut player = Player::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
     let home = home(Arc::default());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
@@ -99,30 +100,30 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     // The node sends the first try twice. Then the client retries, through another node.
     let mut heard = Vec::new();
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
-        let served = player.serve(&instance, &home, &request).await;
+        let served = server.serve(&instance, &home, &request).await;
         let Ran::Done { reply, .. } = served.ran else {
-            panic!("the player knows");
+            panic!("the server knows");
         };
         heard.push(call::read_outcome(&reply).map(encoding::read::<usize>));
     }
     let lost = || Err(CallError::Lost);
     assert_eq!(heard, [lost(), lost(), Ok(Ok(1)), Ok(Ok(1))]);
-    assert_eq!(hosting.server.0.load(Relaxed), 2);
+    assert_eq!(hosting.handlers.0.load(Relaxed), 2);
 }
 
 #[tokio::test]
 async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut player = Player::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(5), 0);
     let calls = Arc::new(Silence::default());
     let home = home(Arc::clone(&calls));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
-        player.serve(&instance, &home, &call).await;
+        server.serve(&instance, &home, &call).await;
         assert_eq!(*lock(&calls.backed_up), None, "it asked nobody");
-        hosting.server.0.store(0, Relaxed);
-        player.serve(&instance, &home, &call).await;
+        hosting.handlers.0.store(0, Relaxed);
+        server.serve(&instance, &home, &call).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
         assert_eq!(lock(&calls.backed_up).take(), seen);
@@ -131,24 +132,25 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
 
 #[tokio::test]
 async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_server() {
-    for (age, stays) in [(0, true), (RINGS_MS + 1_000, false)] {
+    for (age, stays) in [(0, true), (REMEMBERED_MS + 1_000, false)] {
         let now = clock::now_ms();
         let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
         let (due, after, call) = (now - age, 0, Raw(&call));
         let content = Content::Timed(Timer::new(due, after, call), Raw(&state));
         let ring = &Ring::default();
-        let backup = wire::encode(&SnapshotRef {
+        let backup = SnapshotRef {
             content,
             ring,
             later: &Default::default(),
-        })
+        }
+        .encode()
         .expect("it is written");
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-        let mut player = Player::new(hosting, backup, 1);
+        let mut server = AwakeServer::new(hosting, backup, 1);
         let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
         let home = home(Arc::default());
-        let served = player.serve(&instance, &home, &call::timer(now)).await;
+        let served = server.serve(&instance, &home, &requests::timer(now)).await;
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
         };
@@ -158,4 +160,20 @@ async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_se
             (!stays).then_some(None)
         );
     }
+}
+
+#[test]
+fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
+    let error = |retry| match of_retry(retry) {
+        Ran::Done { reply, .. } => call::read_outcome(&reply).err(),
+        Ran::Unknown => None,
+    };
+    assert!(matches!(
+        error(Retry::CarriedOut),
+        Some(crate::CallError::Answer(_))
+    ));
+    assert!(matches!(
+        error(Retry::Failed),
+        Some(crate::CallError::Failed(_))
+    ));
 }

@@ -1,4 +1,4 @@
-//! The slot of one player. Either the player is idle in its slot, or a task has taken it out and runs its calls, one after the
+//! The slot of one server. Either the server is idle in its slot, or a task has taken it out and runs its calls, one after the
 //! other.
 //!
 //! ```text
@@ -7,11 +7,11 @@
 //!                                  └─ if it waits for something, a new task goes on with it
 //! ```
 //! The task that brings a call runs its handler up to the handler's first wait. So no task has to be woken for a call, and a
-//! handler that waits holds up no other player. A handler that computes long, or blocks, holds up the task that brought the
+//! handler that waits holds up no other server. A handler that computes long, or blocks, holds up the task that brought the
 //! call.
 //!
-//! A player may have a ractor actor, which represents the player in ractor's tree. If the player crashes, the actor fails, and
-//! its supervisor hears of that. If the actor is killed, the player ends as well. Calls do not go through the actor's mailbox.
+//! A server may have a ractor actor, which represents the server in ractor's tree. If the server crashes, the actor fails, and
+//! its supervisor hears of that. If the actor is killed, the server ends as well. Calls do not go through the actor's mailbox.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, CallFailure, Cast, Passing, Question};
+use crate::call::{self, CallFailure, Passing, Question};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
-use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Answer, Ran, Request};
+use crate::protocol::part::{Cast, LastWords};
 
 use super::calls::{Client, Port, Reply, Wait};
 use super::contain::discard;
@@ -33,21 +33,21 @@ use super::inbox::local_message;
 use super::instance::Instance;
 use super::load::Queued;
 use super::messages::ToPart;
-use super::part::Part;
-use super::player::{Health, Player, Served};
+use super::part::PartHandle;
 use super::residents::{Busy, Resident};
+use super::server::{AwakeServer, Health, Served};
 use super::turns::{Left, Turns};
 
-/// How many queued calls of one player a task runs before other tasks get their turn.
+/// How many queued calls of one server a task runs before other tasks get their turn.
 const AT_ONCE_MAX: usize = 16;
 
-/// The slot of one player.
-pub(super) struct PlayerSlot<G: GenServer> {
+/// The slot of one server.
+pub(super) struct ServerSlot<G: GenServer> {
     instance: Arc<Instance>,
-    part: Arc<Part>,
+    part: Arc<PartHandle>,
     actor: Option<ActorRef<Crashed>>,
     /// The queue has the calls that the part passes on. The part matches the outcomes to these calls by their order.
-    turns: Turns<Player<G>, Request, Waiting>,
+    turns: Turns<AwakeServer<G>, Request, Waiting>,
 }
 
 /// A handler that waits for something.
@@ -57,7 +57,7 @@ struct Waiting {
     caller: Option<Caller>,
 }
 
-/// A client that called the player directly, not through the part, and its call. The part gets both if the player ends before
+/// A client that called the server directly, not through the part, and its call. The part gets both if the server ends before
 /// it answers.
 struct Caller {
     port: oneshot::Sender<Answer>,
@@ -67,20 +67,20 @@ struct Caller {
     queued: Queued,
 }
 
-/// A running handler. It owns the player, and returns it at the end.
-type Running<G> = Pin<Box<dyn Future<Output = (Player<G>, Served)> + Send>>;
+/// A running handler. It owns the server, and returns it at the end.
+type Running<G> = Pin<Box<dyn Future<Output = (AwakeServer<G>, Served)> + Send>>;
 
-impl<G: GenServer> PlayerSlot<G> {
-    /// Starts a player. With a supervisor, it gets a ractor actor of its own.
+impl<G: GenServer> ServerSlot<G> {
+    /// Starts a server. With a supervisor, it gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
-        part: Arc<Part>,
-        player: Player<G>,
+        part: Arc<PartHandle>,
+        server: AwakeServer<G>,
         supervisor: Option<ActorCell>,
     ) -> Arc<dyn Resident> {
         let actor = supervisor.map(|supervisor| {
             let actor =
-                ractor::ActorRuntime::spawn_linked_instant(None, PlayerActor, (), supervisor);
+                ractor::ActorRuntime::spawn_linked_instant(None, ServerActor, (), supervisor);
             actor
                 .expect("an actor without a name has an id of its own")
                 .0
@@ -89,21 +89,21 @@ impl<G: GenServer> PlayerSlot<G> {
             instance,
             part,
             actor,
-            turns: Turns::new(player),
+            turns: Turns::new(server),
         })
     }
 
     /// Runs the handler up to its first wait.
     fn begin(
         self: &Arc<Self>,
-        mut player: Player<G>,
+        mut server: AwakeServer<G>,
         request: Request,
-    ) -> Result<(Player<G>, Served), Running<G>> {
+    ) -> Result<(AwakeServer<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
-            let served = player.serve(&slot.instance, &slot.part.home, &request);
+            let served = server.serve(&slot.instance, &slot.part.home, &request);
             let served = served.await;
-            (player, served)
+            (server, served)
         });
         running.as_mut().now_or_never().ok_or(running)
     }
@@ -125,26 +125,26 @@ impl<G: GenServer> PlayerSlot<G> {
 
     /// Waits for the end of a handler, and goes on with the queue.
     async fn end_of(self: Arc<Self>, running: Running<G>) {
-        let (player, served) = running.await;
-        // None if the player was ended meanwhile.
+        let (server, served) = running.await;
+        // None if the server was ended meanwhile.
         if let Some(Waiting { caller, .. }) = self.turns.end_wait() {
             self.report(served.ran, served.ver, caller);
             self.keep_casts(served.ver, served.casts);
             self.part.inbox.wake();
-            if self.release(player, served.health) {
+            if self.release(server, served.health) {
                 Arc::clone(&self).run();
             }
             self.part.inbox.wake();
         }
     }
 
-    /// Passes on the outcome of a call: to the client if the player may answer by itself, otherwise to the part.
+    /// Passes on the outcome of a call: to the client if the server may answer by itself, otherwise to the part.
     fn report(&self, ran: Ran, ver: u64, caller: Option<Caller>) {
         self.instance.set_used(self.part.now());
         let Some(caller) = caller else {
             self.part.load.add_outcome(ran.weight());
-            let player = Arc::clone(&self.instance);
-            self.part.inbox.put(ToPart::Ran { player, ran });
+            let server = Arc::clone(&self.instance);
+            self.part.inbox.put(ToPart::Ran { server, ran });
             return;
         };
         match self.answer_to_read(ran, ver) {
@@ -158,15 +158,15 @@ impl<G: GenServer> PlayerSlot<G> {
     /// outcome of the call already.
     fn keep_casts(&self, ver: u64, casts: Vec<Cast>) {
         if !casts.is_empty() {
-            let player = Arc::clone(&self.instance);
-            self.part.inbox.push(ToPart::Casts { player, ver, casts });
+            let server = Arc::clone(&self.instance);
+            self.part.inbox.push(ToPart::Casts { server, ver, casts });
         }
     }
 
     fn tell_served(&self, caller: Caller, ran: Ran) {
         self.part.load.add_outcome(ran.weight());
         self.part.inbox.put(ToPart::Served {
-            player: Arc::clone(&self.instance),
+            server: Arc::clone(&self.instance),
             port: Port::Call(caller.port, caller.client),
             request: caller.request,
             queued: caller.queued,
@@ -174,7 +174,7 @@ impl<G: GenServer> PlayerSlot<G> {
         });
     }
 
-    /// Registers a client that has to wait. Returns what the player keeps of it, and what the client waits on.
+    /// Registers a client that has to wait. Returns what the server keeps of it, and what the client waits on.
     fn caller(&self, request: Request, queued: Queued, client: Client) -> (Caller, Wait<Answer>) {
         let (port, wait) = Wait::begin(&self.part.load);
         let caller = Caller {
@@ -199,19 +199,19 @@ impl<G: GenServer> PlayerSlot<G> {
         }
     }
 
-    /// Makes the player idle, or ends it if it has crashed. Returns whether its queue must be run. The outcome of its call must
-    /// be in the part's inbox already: the part counts versions in the order of its inbox, and another task may take the player
+    /// Makes the server idle, or ends it if it has crashed. Returns whether its queue must be run. The outcome of its call must
+    /// be in the part's inbox already: the part counts versions in the order of its inbox, and another task may take the server
     /// at once.
-    fn release(&self, player: Player<G>, health: Health) -> bool {
+    fn release(&self, server: AwakeServer<G>, health: Health) -> bool {
         if health == Health::Unfit {
             self.instance.set_unfit();
         }
         if health != Health::Well {
-            drop(player);
+            drop(server);
             self.kill();
             return false;
         }
-        self.turns.release(player)
+        self.turns.release(server)
     }
 
     /// Runs the queue in a task of its own, as soon as the part has room for outcomes.
@@ -226,12 +226,12 @@ impl<G: GenServer> PlayerSlot<G> {
         });
     }
 
-    /// Ends the player, whatever it is doing. Returns false if it had ended already.
+    /// Ends the server, whatever it is doing. Returns false if it had ended already.
     fn end(&self) -> bool {
-        let Some(Left { player, waiting }) = self.turns.end() else {
+        let Some(Left { server, waiting }) = self.turns.end() else {
             return false;
         };
-        drop(player);
+        drop(server);
         if let Some(Waiting { task, caller }) = waiting {
             task.abort();
             self.give_back(caller);
@@ -242,9 +242,9 @@ impl<G: GenServer> PlayerSlot<G> {
     /// Answers a question about a call. First refuses the call, if the question wants that.
     fn answer_question(&self, request: Request, Question { number, refuses }: Question) {
         let answer = |request, reply| {
-            let player = Arc::clone(&self.instance);
+            let server = Arc::clone(&self.instance);
             self.part.inbox.put(ToPart::Early {
-                player,
+                server,
                 request,
                 reply,
             });
@@ -261,7 +261,7 @@ impl<G: GenServer> PlayerSlot<G> {
         self.part.inbox.wake();
     }
 
-    /// Passes a call that the player did not finish to the part, for the player's successor.
+    /// Passes a call that the server did not finish to the part, for the server's successor.
     fn give_back(&self, caller: Option<Caller>) {
         if let Some(caller) = caller
             && !caller.port.is_closed()
@@ -276,7 +276,7 @@ impl<G: GenServer> PlayerSlot<G> {
     }
 }
 
-impl<G: GenServer> Resident for PlayerSlot<G> {
+impl<G: GenServer> Resident for ServerSlot<G> {
     fn instance(&self) -> &Arc<Instance> {
         &self.instance
     }
@@ -287,10 +287,10 @@ impl<G: GenServer> Resident for PlayerSlot<G> {
         queued: Queued,
         client: Client,
     ) -> Result<Reply, (Request, Queued)> {
-        let Some(player) = self.turns.take_idle() else {
+        let Some(server) = self.turns.take_idle() else {
             return Err((request, queued));
         };
-        let (player, served) = match self.begin(player, request.clone()) {
+        let (server, served) = match self.begin(server, request.clone()) {
             Ok(served) => served,
             Err(running) => {
                 let (caller, wait) = self.caller(request, queued, client);
@@ -314,7 +314,7 @@ impl<G: GenServer> Resident for PlayerSlot<G> {
             }
         };
         self.keep_casts(ver, casts);
-        if self.release(player, health) {
+        if self.release(server, health) {
             Arc::clone(&self).run_later();
         }
         if let Reply::Later(_) = reply {
@@ -338,14 +338,14 @@ impl<G: GenServer> Resident for PlayerSlot<G> {
             if !self.part.load.has_room() {
                 break;
             }
-            let Some((player, request)) = self.turns.next() else {
+            let Some((server, request)) = self.turns.next() else {
                 return;
             };
-            match self.begin(player, request) {
-                Ok((player, served)) => {
+            match self.begin(server, request) {
+                Ok((server, served)) => {
                     self.report(served.ran, served.ver, None);
                     self.keep_casts(served.ver, served.casts);
-                    self.release(player, served.health);
+                    self.release(server, served.health);
                 }
                 Err(running) => return self.go_on(running, None),
             }
@@ -357,11 +357,11 @@ impl<G: GenServer> Resident for PlayerSlot<G> {
         self.turns.is_busy()
     }
 
-    fn last_words(&self) -> Result<Option<(Blob, u64)>, Busy> {
-        let player = self.turns.take_idle().ok_or(Busy)?;
-        let words = player.last_words();
+    fn last_words(&self) -> Result<Option<LastWords>, Busy> {
+        let server = self.turns.take_idle().ok_or(Busy)?;
+        let words = server.last_words();
         // Only the driver queues calls, and it is busy here. A client that came meanwhile has gone to the driver.
-        self.turns.release(player);
+        self.turns.release(server);
         Ok(words)
     }
 
@@ -391,16 +391,16 @@ impl<G: GenServer> Resident for PlayerSlot<G> {
     }
 }
 
-/// Represents one player in ractor's tree.
-struct PlayerActor;
+/// Represents one server in ractor's tree.
+struct ServerActor;
 
-/// Tells the actor that its player has crashed, or was killed.
+/// Tells the actor that its server has crashed, or was killed.
 #[derive(Debug)]
 struct Crashed;
 
 local_message!(Crashed);
 
-impl Actor for PlayerActor {
+impl Actor for ServerActor {
     type Msg = Crashed;
     type State = ();
     type Arguments = ();
@@ -415,10 +415,10 @@ impl Actor for PlayerActor {
         Crashed: Crashed,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        Err("the player crashed, or was killed".into())
+        Err("the server crashed, or was killed".into())
     }
 }
 
 #[cfg(test)]
-#[path = "player_slot_tests.rs"]
+#[path = "server_slot_tests.rs"]
 mod tests;

@@ -1,24 +1,25 @@
-//! Remembers who owned a key a moment ago. A request then goes to the owner without a question to the key's home, also while a
-//! home that has just joined does not know the owner yet. An entry may be wrong, which costs a detour (see
-//! [`Input::Request`](crate::protocol::engine::Input::Request)). So each entry is forgotten within two turns, or earlier if
-//! there are too many.
+//! Remembers who owned a key a moment ago.
+//!
+//! Rule: **Hints** (directory).
+//!
+//! A request goes to that node without a question to the key's home, also while a home that has just joined does not know the owner yet.
+//! A hint may be wrong in any way. The engine follows it only to an active member, and a member that does not own the key asks the home
+//! and names the owner. So a wrong hint costs a detour, and we forget each hint within two periods. This file touches nothing else.
 
-use std::collections::HashMap;
-use std::hash::BuildHasherDefault;
+use super::super::engine::Index;
+use super::super::types::{Key, NodeId, spread};
 
-use crate::protocol::types::{Key, KeyHasher, NodeId};
+/// How many ticks of the part one period lasts. At its end, all owners learned before it are forgotten.
+const PERIOD_TICKS: u32 = 100;
 
-/// How many ticks of the part one turn lasts. At its end, all owners learned before it are forgotten.
-const TURN: u32 = 100;
-
-/// How many owners are remembered from one turn. When there are more, the next turn begins early.
+/// How many owners are remembered from one period. When there are more, the next period begins early.
 const OWNERS_MAX: usize = 16_384;
 
 /// Owners by the hash of the key. If two keys have the same hash, one gets the other's owner: a wrong entry like any other.
-type Owners = HashMap<u64, NodeId, BuildHasherDefault<KeyHasher>>;
+type Owners = Index<NodeId>;
 
 /// The owners that one part has heard of.
-#[derive(Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Hints {
     young: Owners,
     old: Owners,
@@ -28,8 +29,8 @@ pub(super) struct Hints {
 impl Hints {
     /// The node that owned this key.
     pub(super) fn of(&self, key: &Key) -> Option<&NodeId> {
-        let hash = key.hash();
-        self.young.get(&hash).or_else(|| self.old.get(&hash))
+        let hash = spread(key.hash());
+        self.young.get(hash).or_else(|| self.old.get(hash))
     }
 
     /// Notes where a request was sent, unless an owner is known already. A known entry is not renewed: the request may have
@@ -37,26 +38,21 @@ impl Hints {
     pub(super) fn learn(&mut self, key: &Key, owner: &NodeId) {
         if self.of(key).is_none() {
             if self.young.len() >= OWNERS_MAX {
-                self.turn();
+                self.next_period();
             }
-            self.young.insert(key.hash(), owner.clone());
+            self.young.insert(spread(key.hash()), owner.clone());
         }
     }
 
-    /// Advances the clock by one tick.
+    /// Counts a tick. No period runs while there is no hint.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
-        if self.ticks >= TURN {
-            self.turn();
+        if self.ticks >= PERIOD_TICKS || self.young.is_empty() && self.old.is_empty() {
+            self.next_period();
         }
     }
 
-    /// Forgets everything: the node begins another life.
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
-    }
-
-    fn turn(&mut self) {
+    fn next_period(&mut self) {
         self.ticks = 0;
         self.old = std::mem::take(&mut self.young);
     }
@@ -72,11 +68,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_all_the_time_is_forgotten_within_two_turns_all_the_same() {
+    fn what_is_used_all_the_time_is_forgotten_within_two_periods_all_the_same() {
         let mut hints = Hints::default();
         let (first, second) = (NodeId::new("a@h", 1), NodeId::new("b@h", 1));
         hints.learn(&key(1), &first);
-        for _ in 0..2 * TURN {
+        for _ in 0..2 * PERIOD_TICKS {
             assert_eq!(hints.of(&key(1)), Some(&first));
             hints.learn(&key(1), &second);
             hints.tick();
@@ -84,12 +80,10 @@ mod tests {
         assert_eq!(hints.of(&key(1)), None);
         hints.learn(&key(1), &second);
         assert_eq!(hints.of(&key(1)), Some(&second));
-        hints.clear();
-        assert_eq!(hints.of(&key(1)), None);
     }
 
     #[test]
-    fn no_more_is_remembered_than_two_turns_may_have() {
+    fn no_more_is_remembered_than_two_periods_may_have() {
         let mut hints = Hints::default();
         let owner = NodeId::new("a@h", 1);
         for n in 0..=2 * OWNERS_MAX {

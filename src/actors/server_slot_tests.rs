@@ -1,5 +1,5 @@
-//! Tests players with and without ractor actors of their own. The test takes the place of the part's driver, and checks what
-//! the part hears of the players.
+//! Tests servers with and without ractor actors of their own. The test takes the place of the part's driver, and checks what
+//! the part hears of the servers.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,13 +18,14 @@ use crate::actors::inbox::Wake;
 use crate::actors::lease::Lease;
 use crate::actors::load::Load;
 use crate::actors::part::Home;
-use crate::actors::player::Hosting;
+use crate::actors::server::Hosting;
 use crate::call::{self, Asked, Calls, Operation, Version};
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::{self, BoxError, Context, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
+use crate::protocol::part::requests;
 use crate::protocol::ring::Ring;
 use crate::protocol::snapshot::{Content, SnapshotRef, Timer, due};
 use crate::protocol::types::{
@@ -32,9 +33,8 @@ use crate::protocol::types::{
 };
 use crate::protocol::view::View;
 use crate::sync::{Mutex, lock};
-use crate::wire;
 
-/// Each test runs twice: with a ractor actor for each player (false), and with shared actors (true).
+/// Each test runs twice: with a ractor actor for each server (false), and with shared actors (true).
 const WAYS: [bool; 2] = [false, true];
 
 /// Replies with the sum of all numbers so far. The number 0 makes the handler panic, unless `is_fixed` is set. A negative
@@ -100,7 +100,7 @@ impl GenServer for Sulking {
     }
 }
 
-/// A server type whose players cannot come up.
+/// A server type whose servers cannot come up.
 struct Stillborn;
 
 impl GenServer for Stillborn {
@@ -122,7 +122,7 @@ impl GenServer for Stillborn {
     }
 }
 
-/// These players call no others.
+/// These servers call no others.
 struct Nobody;
 
 impl Calls for Nobody {
@@ -146,9 +146,9 @@ impl Calls for Nobody {
 
 type Actors = Arc<Mutex<HashMap<ActorId, Arc<Instance>>>>;
 
-/// Stands for the part's actor, which tells the part when a player's actor fails.
+/// Stands for the part's actor, which tells the part when a server's actor fails.
 struct Supervisor {
-    part: Arc<Part>,
+    part: Arc<PartHandle>,
     actors: Actors,
 }
 
@@ -168,17 +168,17 @@ impl Actor for Supervisor {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(actor, _) = event {
-            let player = lock(&self.actors).remove(&actor.get_id());
-            let player = player.expect("only the actors of players fail");
-            self.part.inbox.push(ToPart::Ended(player));
+            let server = lock(&self.actors).remove(&actor.get_id());
+            let server = server.expect("only the actors of servers fail");
+            self.part.inbox.push(ToPart::Ended(server));
         }
         Ok(())
     }
 }
 
-/// A part with players. The test reads the part's inbox in place of a driver.
+/// A part with servers. The test reads the part's inbox in place of a driver.
 struct Bench {
-    part: Arc<Part>,
+    part: Arc<PartHandle>,
     permits: Arc<Semaphore>,
     is_fixed: Arc<AtomicBool>,
     sums: Arc<Hosted<Sums>>,
@@ -206,7 +206,12 @@ impl Bench {
             name: NodeName::new("a@h"),
             calls: Arc::new(Nobody),
         };
-        let part = Arc::new(Part::new(0, Arc::new(home), load, Arc::new(Lease::new())));
+        let part = Arc::new(PartHandle::new(
+            0,
+            Arc::new(home),
+            load,
+            Arc::new(Lease::new()),
+        ));
         let actors = Actors::default();
         let supervisor = Supervisor {
             part: part.clone(),
@@ -227,12 +232,12 @@ impl Bench {
         }
     }
 
-    fn player(&self, name: &str) -> Arc<dyn Resident> {
-        self.player_from(&*self.sums, name, (Blob::EMPTY, 0))
+    fn server(&self, name: &str) -> Arc<dyn Resident> {
+        self.server_from(&*self.sums, name, (Blob::EMPTY, 0))
     }
 
-    /// Starts a player from `data`, its backup with the version `ver`.
-    fn player_from(
+    /// Starts a server from `data`, its backup with the version `ver`.
+    fn server_from(
         &self,
         server: &dyn ServerType,
         name: &str,
@@ -241,21 +246,21 @@ impl Bench {
         let key = Key::new(Kind::of(server.name()), name);
         // The lock keeps the supervisor waiting until the actor is in the map.
         let mut actors = lock(&self.actors);
-        let player = server.start(Start {
+        let server = server.start(Start {
             instance: Arc::new(Instance::new(key, Epoch(1), 0)),
             part: Arc::clone(&self.part),
             data,
             ver,
             supervisor: self.supervisor.get_cell(),
         });
-        if let Some(actor) = player.actor() {
-            actors.insert(actor, Arc::clone(player.instance()));
+        if let Some(actor) = server.actor() {
+            actors.insert(actor, Arc::clone(server.instance()));
         }
-        self.part.residents.insert(player.clone());
-        player
+        self.part.residents.insert(server.clone());
+        server
     }
 
-    /// A client calls a player.
+    /// A client calls a server.
     fn call(&self, name: &str, number: i64) -> Result<Reply, Refused> {
         let key = Key::new(Kind::of(Sums::NAME), name);
         self.part.call(
@@ -301,9 +306,9 @@ impl Bench {
 }
 
 /// Queues a call as the part does, and runs the queue.
-fn give(player: &Arc<dyn Resident>, request: Request) {
-    if player.queue(request) {
-        Arc::clone(player).run();
+fn give(server: &Arc<dyn Resident>, request: Request) {
+    if server.queue(request) {
+        Arc::clone(server).run();
     }
 }
 
@@ -313,9 +318,9 @@ fn request(number: i64) -> Request {
 
 fn said(item: &ToPart) -> String {
     match item {
-        ToPart::Served { player, ran, .. } => format!("{} {}", player.key.name(), outcome(ran)),
-        ToPart::Ran { player, ran } => format!("{} gave {}", player.key.name(), outcome(ran)),
-        ToPart::Ended(player) => format!("{} ended", player.key.name()),
+        ToPart::Served { server, ran, .. } => format!("{} {}", server.key.name(), outcome(ran)),
+        ToPart::Ran { server, ran } => format!("{} gave {}", server.key.name(), outcome(ran)),
+        ToPart::Ended(server) => format!("{} ended", server.key.name()),
         ToPart::Call { key, request, .. } => {
             let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
                 unreachable!("nothing else is asked");
@@ -338,10 +343,10 @@ fn outcome(ran: &Ran) -> String {
 }
 
 #[tokio::test]
-async fn a_panic_ends_one_player_and_no_other() {
+async fn a_panic_ends_one_server_and_no_other() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let (bad, _good) = (bench.player("bad"), bench.player("good"));
+        let (bad, _good) = (bench.server("bad"), bench.server("good"));
         let _replies = [
             bench.call("bad", 0),
             bench.call("good", 2),
@@ -349,7 +354,7 @@ async fn a_panic_ends_one_player_and_no_other() {
         ];
         let heard = bench.hears_of(4).await;
         assert_eq!(heard, ["bad ended", "bad failed", "good 2", "good 5"]);
-        // Later calls are for the player's successor. The part keeps the call that it wanted to queue, and gets the call of the
+        // Later calls are for the server's successor. The part keeps the call that it wanted to queue, and gets the call of the
         // client.
         assert!(!bad.queue(request(4)));
         let _late = bench.call("bad", 7);
@@ -361,7 +366,7 @@ async fn a_panic_ends_one_player_and_no_other() {
 async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let (slow, _quick) = (bench.player("slow"), bench.player("quick"));
+        let (slow, _quick) = (bench.server("slow"), bench.server("quick"));
         for number in [-10, -20, 5] {
             give(&slow, request(number));
         }
@@ -378,19 +383,19 @@ async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
 }
 
 #[tokio::test]
-async fn a_call_that_finds_its_player_busy_goes_to_the_part() {
+async fn a_call_that_finds_its_server_busy_goes_to_the_part() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let player = bench.player("one");
+        let server = bench.server("one");
         let first = bench.call("one", -10).unwrap();
         assert!(matches!(first, Reply::FromHandler(_)));
-        assert!(player.is_busy());
+        assert!(server.is_busy());
         let second = bench.call("one", 1).unwrap();
         assert!(matches!(second, Reply::Later(_)));
         assert_eq!(bench.hears().await, "one was asked 1");
         bench.permits.add_permits(1);
         assert_eq!(bench.hears().await, "one 10");
-        until("it is idle", || !player.is_busy()).await;
+        until("it is idle", || !server.is_busy()).await;
     }
 }
 
@@ -398,14 +403,14 @@ async fn a_call_that_finds_its_player_busy_goes_to_the_part() {
 async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let player = bench.player("slow");
+        let server = bench.server("slow");
         let _reply = bench.call("slow", -10);
-        player.kill();
+        server.kill();
         let heard = bench.hears_of(2).await;
         assert_eq!(heard, ["slow ended", "slow was asked -10"]);
-        // A second kill changes nothing: the part hears only once that the player has ended.
-        player.kill();
-        let _other = bench.player("other");
+        // A second kill changes nothing: the part hears only once that the server has ended.
+        server.kill();
+        let _other = bench.server("other");
         let _reply = bench.call("other", 1);
         assert_eq!(bench.hears().await, "other 1");
     }
@@ -415,25 +420,25 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
 async fn one_that_its_part_stops_says_nothing() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let (player, _other) = (bench.player("gone"), bench.player("other"));
+        let (server, _other) = (bench.server("gone"), bench.server("other"));
         let _first = bench.call("gone", 1);
         assert_eq!(bench.hears().await, "gone 1");
-        player.stop();
-        give(&player, request(2));
+        server.stop();
+        give(&server, request(2));
         let _reply = bench.call("other", 1);
         assert_eq!(bench.hears().await, "other 1");
     }
 }
 
-/// Clients and the part call one player at the same time. The player handles one call after the other, and the part must hear
+/// Clients and the part call one server at the same time. The server handles one call after the other, and the part must hear
 /// of the outcomes in the same order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_a_player_did_is_told_in_order_whoever_asked() {
+async fn what_a_server_did_is_told_in_order_whoever_asked() {
     const CLIENTS: i64 = 4;
     const CALLS: i64 = 200;
     for is_shared in WAYS {
         let bench = Arc::new(Bench::new(is_shared).await);
-        let player = bench.player("one");
+        let server = bench.server("one");
         for _ in 0..CLIENTS {
             let bench = Arc::clone(&bench);
             tokio::spawn(async move {
@@ -447,9 +452,9 @@ async fn what_a_player_did_is_told_in_order_whoever_asked() {
         while sum < CLIENTS * CALLS {
             match bench.hears_item().await {
                 ToPart::Call { request, .. } => {
-                    if player.queue(request) {
-                        let player = Arc::clone(&player);
-                        tokio::spawn(async move { player.run() });
+                    if server.queue(request) {
+                        let server = Arc::clone(&server);
+                        tokio::spawn(async move { server.run() });
                     }
                 }
                 ToPart::Served { ran, .. } | ToPart::Ran { ran, .. } => {
@@ -468,7 +473,7 @@ async fn what_a_player_did_is_told_in_order_whoever_asked() {
 async fn a_read_of_what_is_backed_up_waits_for_nobody() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let _player = bench.player("one");
+        let _server = bench.server("one");
         let id = Some(RequestId(7));
         let again = || {
             let key = Key::new(Kind::of(Sums::NAME), "one");
@@ -479,7 +484,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
                 .unwrap()
         };
         assert!(matches!(again(), Reply::Later(_)));
-        let ToPart::Served { player, .. } = bench.hears_item().await else {
+        let ToPart::Served { server, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
         };
         // The read needs the part's answer, since the new state is not backed up yet.
@@ -488,7 +493,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
         let view = View::alone(ClusterId(7), member);
         bench.part.lease.set(&view, Millis(u64::MAX));
-        player.set_backed_up(&view, 1);
+        server.set_backed_up(&view, 1);
         let waits = || (bench.part.load.bytes(), bench.part.load.clients());
         let before = waits();
         let Reply::Now(Answer::Reply(reply)) = again() else {
@@ -497,7 +502,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         assert_eq!(call::read_outcome(&reply).map(encoding::read), Ok(Ok(5)));
         assert!(bench.heard().is_none());
         assert_eq!(waits(), before);
-        player.end();
+        server.end();
         assert!(matches!(again(), Reply::Later(_)));
     }
 }
@@ -506,7 +511,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
 async fn where_too_many_wait_nothing_is_handled() {
     for is_shared in WAYS {
         let bench = Bench::with(1, is_shared).await;
-        let _player = bench.player("one");
+        let _server = bench.server("one");
         let first = bench.call("one", 1);
         assert_eq!(bench.hears().await, "one 1");
         assert!(matches!(bench.call("one", 1), Err(Refused::Full)));
@@ -521,10 +526,10 @@ async fn where_too_many_wait_nothing_is_handled() {
 async fn where_the_part_has_ended_nobody_waits() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let _player = bench.player("one");
+        let _server = bench.server("one");
         bench.part.inbox.close();
         let Ok(Reply::Later(wait)) = bench.call("one", 1) else {
-            unreachable!("its player is there");
+            unreachable!("its server is there");
         };
         assert!(wait.answer().await.is_none());
         assert!(matches!(bench.call("nobody", 1), Err(Refused::Closed)));
@@ -537,7 +542,7 @@ async fn where_the_part_has_ended_nobody_waits() {
 async fn nobody_goes_on_where_the_part_has_ended() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let _player = bench.player("slow");
+        let _server = bench.server("slow");
         let Ok(Reply::FromHandler(wait)) = bench.call("slow", -10) else {
             unreachable!("it waits for a permit");
         };
@@ -552,10 +557,10 @@ async fn nobody_goes_on_where_the_part_has_ended() {
 /// If the inner handler ran inside of the outer one, the stack could grow without a limit, and one panic could get the report
 /// of the other.
 #[tokio::test]
-async fn a_handler_that_calls_another_player_leaves_the_call_to_the_part() {
+async fn a_handler_that_calls_another_server_leaves_the_call_to_the_part() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let _player = bench.player("inner");
+        let _server = bench.server("inner");
         let outer = std::pin::pin!(async {
             drop(bench.call("inner", 0));
             panic!("the outer one");
@@ -568,31 +573,31 @@ async fn a_handler_that_calls_another_player_leaves_the_call_to_the_part() {
 }
 
 #[tokio::test]
-async fn many_calls_of_one_player_do_not_hold_up_other_tasks() {
+async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let player = bench.player("one");
+        let server = bench.server("one");
         for _ in 0..10 * AT_ONCE_MAX {
-            player.queue(request(1));
+            server.queue(request(1));
         }
-        Arc::clone(&player).run();
+        Arc::clone(&server).run();
         // No other task has run yet, so these are the outcomes of the first run alone.
         assert_eq!(std::iter::from_fn(|| bench.heard()).count(), AT_ONCE_MAX);
         until("the others follow", || {
             std::iter::from_fn(|| bench.heard()).count();
-            !player.is_busy()
+            !server.is_busy()
         })
         .await;
     }
 }
 
 #[tokio::test]
-async fn players_wait_while_the_part_has_too_many_outcomes() {
+async fn servers_wait_while_the_part_has_too_many_outcomes() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        let player = bench.player("one");
+        let server = bench.server("one");
         bench.part.load.add_outcome(1 << 20);
-        give(&player, request(1));
+        give(&server, request(1));
         tokio::task::yield_now().await;
         assert!(bench.heard().is_none());
         bench.part.load.take_outcomes(1 << 20);
@@ -601,12 +606,12 @@ async fn players_wait_while_the_part_has_too_many_outcomes() {
 }
 
 #[tokio::test]
-async fn an_own_actor_ends_with_its_player() {
+async fn an_own_actor_ends_with_its_server() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
-        bench.player("stopped").stop();
-        bench.player("killed").kill();
-        bench.player("crashed");
+        bench.server("stopped").stop();
+        bench.server("killed").kill();
+        bench.server("crashed");
         drop(bench.call("crashed", 0));
         let heard = bench.hears_of(3).await;
         assert_eq!(heard, ["crashed ended", "crashed failed", "killed ended"]);
@@ -615,40 +620,40 @@ async fn an_own_actor_ends_with_its_player() {
     }
 }
 
-/// The last holder of a player drops the user's state, and this may be any task.
+/// The last holder of a server drops the user's state, and this may be any task.
 #[tokio::test]
 async fn a_destructor_that_panics_harms_nobody() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let server = Hosted::new(Sulking, is_shared);
-        let player = bench.player_from(&server, "one", (Blob::EMPTY, 0));
-        give(&player, request(5));
+        let server = bench.server_from(&server, "one", (Blob::EMPTY, 0));
+        give(&server, request(5));
         assert_eq!(bench.hears().await, "one gave 5");
-        assert!(bench.part.residents.remove(player.instance()).is_some());
-        drop(player);
+        assert!(bench.part.residents.remove(server.instance()).is_some());
+        drop(server);
         all_dropped().await;
     }
 }
 
-/// Only after an unfit player does the supervisor wait before the next start.
+/// Only after an unfit server does the supervisor wait before the next start.
 #[tokio::test]
-async fn only_a_player_that_cannot_come_up_ends_as_unfit() {
+async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let server = Hosted::new(Stillborn, is_shared);
-        for (player, is_unfit) in [
-            (bench.player_from(&server, "one", (Blob::EMPTY, 0)), true),
-            (bench.player("one"), false),
+        for (server, is_unfit) in [
+            (bench.server_from(&server, "one", (Blob::EMPTY, 0)), true),
+            (bench.server("one"), false),
         ] {
-            give(&player, request(0));
+            give(&server, request(0));
             assert_eq!(bench.hears_of(2).await, ["one ended", "one gave failed"]);
-            assert_eq!(player.instance().is_unfit(), is_unfit);
+            assert_eq!(server.instance().is_unfit(), is_unfit);
         }
     }
 }
 
 /// A copy of a call may come late, for example because its node sent it twice, or sent it again to another node that has the
-/// player by then.
+/// server by then.
 #[tokio::test]
 async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
     for is_shared in WAYS {
@@ -662,8 +667,8 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
         let mut came_to = Vec::new();
         for (ver, number, fixed) in [(0, 0, false), (1, 0, true), (1, 5, true), (2, 0, true)] {
             bench.is_fixed.store(fixed, Relaxed);
-            let player = bench.player_from(&*bench.sums, "one", (data.clone(), ver));
-            give(&player, with_id(number as u128, number));
+            let server = bench.server_from(&*bench.sums, "one", (data.clone(), ver));
+            give(&server, with_id(number as u128, number));
             let ToPart::Ran { ran, .. } = bench.hears_item().await else {
                 unreachable!("it was given a call");
             };
@@ -678,8 +683,8 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
             if !fixed {
                 assert_eq!(bench.hears().await, "one ended");
             }
-            bench.part.residents.remove(player.instance());
-            player.stop();
+            bench.part.residents.remove(server.instance());
+            server.stop();
         }
         assert_eq!(came_to, ["failed", "failed", "5", "failed"]);
     }
@@ -692,11 +697,12 @@ async fn a_timer_that_cannot_be_read_here_stays() {
     let snapshot = |call: &[u8; 1]| {
         let (due, after, call, ring) = (5, 5, Raw(call), &Ring::default());
         let content = Content::Timed(Timer::new(due, after, call), Raw(&[7]));
-        wire::encode(&SnapshotRef {
+        SnapshotRef {
             content,
             ring,
             later: &Default::default(),
-        })
+        }
+        .encode()
         .expect("it is written")
     };
     let instance = Instance::new(Key::new(Kind(1), "one"), Epoch(1), 0);
@@ -705,10 +711,10 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             permits: Arc::new(Semaphore::new(0)),
             is_fixed: Arc::default(),
         }));
-        let mut player = Player::new(hosting, snapshot(written), 1);
+        let mut server = AwakeServer::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
-            let request = call::timer(now);
-            let served = player.serve(&instance, &bench.part.home, &request);
+            let request = requests::timer(now);
+            let served = server.serve(&instance, &bench.part.home, &request);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Unknown => unreachable!("it is no retry"),

@@ -1,0 +1,41 @@
+//! Sends the frames of a part over the links of its node.
+
+use crate::net::{Net, Ties};
+use crate::protocol::part::{Input, Leased, Links, Part};
+use crate::protocol::types::NodeId;
+use crate::wire::Frame;
+
+/// The lane that one part has on each link.
+struct Lane<'a> {
+    net: &'a Net,
+    lane: usize,
+}
+
+/// Sends each peer the frames that it may get now. `frame` is the buffer to fill.
+pub(super) fn send_frames(part: &mut Part, net: &Net, lane: usize, frame: &mut Frame) {
+    let cluster = part.engine().view().cluster;
+    while let Some((peer, head)) = part.next_frame(&mut Lane { net, lane }, frame) {
+        let ties = Ties {
+            asks: head.number > 0,
+            answers: head.taken.is_some(),
+        };
+        if !net.send(peer, lane, ties, frame.finish(cluster, head)) {
+            let not_sent = Input::NotSent(peer.clone());
+            part.handle(Leased::NO, not_sent);
+        }
+    }
+}
+
+impl Links for Lane<'_> {
+    fn has_room(&mut self, peer: &NodeId) -> bool {
+        self.net.has_room(peer)
+    }
+
+    fn may_ask(&mut self, peer: &NodeId) -> bool {
+        self.net.may_ask(peer, self.lane)
+    }
+
+    fn pass(&mut self, peer: &NodeId) {
+        self.net.pass(peer, self.lane);
+    }
+}

@@ -1,0 +1,474 @@
+//! The backup of a running server: its encoded state, the call that it wants later, and its memory of requests. The part writes it to the
+//! keepers, and after a crash nothing else is left of the server.
+//!
+//! Rule: **What a server writes** (retries).
+//!
+//! A change, the reply that tells of it, and the end of the timer that caused it go into one version. So wherever the server lives next, it
+//! has all three or none. A failure is a reply like any other, so that no late copy of a failed request is carried out.
+//!
+//! A request that changed nothing, and whose client gave no id, makes no version: only the running server remembers it, and hands that
+//! over in its [`LastWords`]. The keepers need not know it. If the server moves, the node that asked sends the request again, and ignores
+//! the answer to the first copy. For the same reason, a long reply to such a request is not remembered at all.
+//!
+//! This file touches nothing else. Its functions take the time since 1970 as `now_ms`, and call that only if they need it.
+
+use super::super::blob::{self, Blob, Raw};
+use super::super::defect::{Defect, Planted};
+use super::super::engine::Request;
+use super::super::growing::Later;
+use super::super::ring::{Ids, Known, REMEMBERED_MS, RING_LEN, Ring, is_long};
+use super::super::snapshot::{BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
+use super::requests;
+
+/// For how long a timer rings again if its handler could not reach another server. The ids of the handler's calls count as long.
+const RINGS_MS: u64 = REMEMBERED_MS;
+
+/// The backup of one running server.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Backup {
+    ring: Ring,
+    /// The encoded state. None if no call has succeeded since the server was created or deleted.
+    state: Option<Blob>,
+    /// The call that the server wants later. Only a server with a state has one.
+    timer: Option<Box<Timer<Blob>>>,
+    /// What a node of a later release has written beside the state.
+    later: Later,
+    /// Whether the server has got the call of its timer. Its next backup says so.
+    has_fired: bool,
+    /// The version, as the part will count it.
+    ver: u64,
+    /// Whether the ring has requests that the part has not been told of. They changed nothing.
+    is_ahead: bool,
+    /// How many replies the ring keeps.
+    ring_len: u8,
+    planted: Planted,
+}
+
+/// The change that a request made to the state.
+#[derive(Debug)]
+pub enum Change {
+    /// The state is as before.
+    None,
+    /// This is the new state.
+    State(Blob),
+    /// The state is gone, and its timer with it.
+    Deleted,
+}
+
+/// What a handler does to the timer of its server.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum NewTimer {
+    /// The handler leaves it as it is.
+    #[default]
+    Same,
+    /// The handler sets another one, or none.
+    Is(Option<Box<Timer<Blob>>>),
+}
+
+/// What a server knows of a request that its handler must not get again.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Retry {
+    /// The request got this reply.
+    Replied(Blob),
+    /// The request was carried out, and its reply is forgotten.
+    CarriedOut,
+    /// The request failed, and the reason is forgotten.
+    Failed,
+    /// The request may have been carried out.
+    Unknown,
+}
+
+/// How a request failed.
+#[derive(Debug)]
+pub enum Failure {
+    /// A retry hears of the same failure.
+    Final,
+    /// The handler could not reach another server. A client's retry is carried out. If this timer made the request, it rings again.
+    Passing(Option<Box<Timer<Blob>>>),
+    /// The server crashed, and ends now.
+    Crash,
+}
+
+/// The backup of a server that is about to end, with the requests that made no version.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct LastWords {
+    pub(super) ver: u64,
+    pub(super) data: Blob,
+}
+
+impl Backup {
+    /// Decodes the backup of the version `ver`. That of a new server is empty.
+    ///
+    /// # Errors
+    /// The bytes are no backup.
+    pub fn read(data: &[u8], ver: u64) -> Result<Self, String> {
+        let Snapshot {
+            ring,
+            content,
+            later,
+        } = match data {
+            [] => Snapshot::default(),
+            data => Snapshot::decode(data)?,
+        };
+        let (timer, state) = match content {
+            Content::Nothing => (None, None),
+            Content::State(state) => (None, Some(state)),
+            Content::Timed(timer, state) => (Some(Box::new(timer)), Some(state)),
+        };
+        Ok(Self {
+            ring,
+            state,
+            timer,
+            later,
+            has_fired: false,
+            ver,
+            is_ahead: false,
+            ring_len: RING_LEN as u8,
+            planted: Planted::NONE,
+        })
+    }
+
+    /// For checks: lets the server remember fewer replies, and breaks a rule on purpose.
+    #[must_use]
+    pub fn for_checks(self, ring_len: u8, planted: Planted) -> Self {
+        Self {
+            ring_len,
+            planted,
+            ..self
+        }
+    }
+
+    /// The encoded state. None if no call has succeeded since the server was created or deleted.
+    pub fn state(&self) -> Option<&Blob> {
+        self.state.as_ref()
+    }
+
+    /// The version, as the part will count it.
+    pub fn ver(&self) -> u64 {
+        self.ver
+    }
+
+    /// What the server knows of a request. None if the handler must get it.
+    pub fn of_retry(&self, request: &Request) -> Option<Retry> {
+        let ids = request.ids();
+        // A passing failure is remembered under the id of its node alone.
+        let of_node = || ids.id.and(ids.once).map(|_| Ids { once: None, ..ids });
+        self.known(ids).or_else(|| self.known(of_node()?))
+    }
+
+    /// The timer, if its time had come at `at_ms`. The handler gets its call.
+    pub fn due_timer(&mut self, at_ms: u64) -> Option<Box<Timer<Blob>>> {
+        let timer = self.timer.as_ref().filter(|timer| timer.due <= at_ms);
+        self.has_fired = timer.is_some();
+        timer.cloned()
+    }
+
+    /// Ends the timer that is due, since the handler gets its call now. Even if that fails, the next backup does not have the timer.
+    pub fn end_timer(&mut self) {
+        if self.has_fired && !self.planted.has(Defect::TimerKept) {
+            self.timer = None;
+        }
+    }
+
+    /// Ends the timer if it has made this call, which no handler gets any more.
+    pub fn skip_timer(&mut self, call: &[u8]) {
+        if let Some(at_ms) = requests::time_of(call) {
+            self.due_timer(at_ms);
+            self.end_timer();
+        }
+    }
+
+    /// Remembers the reply and the new state. Returns the new version of the backup, if there is one.
+    ///
+    /// # Errors
+    /// The backup would be too large; nothing changed.
+    pub fn write(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        change: Change,
+        timer: NewTimer,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        self.record(request, reply, change, timer, false, now_ms)
+    }
+
+    /// Remembers that a request failed with this reply. Returns the new version of the backup, if there is one. If the backup has no room
+    /// for the reply, a copy of the request is carried out.
+    pub fn fail(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        failure: Failure,
+        now_ms: impl Fn() -> u64,
+    ) -> Option<Blob> {
+        let ends = matches!(failure, Failure::Crash);
+        let mut request = request.clone();
+        if let Failure::Passing(timer) = failure {
+            // The client may retry, but no copy of this try may be carried out.
+            request.once = false;
+            let again = timer.filter(|timer| now_ms() < timer.due.saturating_add(RINGS_MS));
+            self.timer = again.or(self.timer.take());
+        }
+        let written = self.record(&request, reply, Change::None, NewTimer::Same, ends, now_ms);
+        written.ok().flatten()
+    }
+
+    /// What the part must hear before the server ends: requests that made no version, or that the time of some ids is over. A server at
+    /// rest may never be asked again, and must not keep these ids for ever.
+    pub fn last_words(&self, now_ms: impl Fn() -> u64) -> Option<LastWords> {
+        let data = if self.ring.is_aging() {
+            let mut ring = self.ring.clone();
+            ring.pass(now_ms());
+            self.encode(&ring)
+        } else {
+            self.is_ahead.then(|| self.encode(&self.ring))?
+        };
+        let (ver, data) = (self.ver, data.ok()?);
+        Some(LastWords { ver, data })
+    }
+
+    fn known(&self, ids: Ids) -> Option<Retry> {
+        match self.ring.judge(ids, self.planted) {
+            Known::New => None,
+            Known::Replied(reply) => Some(Retry::Replied(reply.into())),
+            Known::Forgotten => Some(match self.ring.has_failed(ids) {
+                Some(true) => Retry::Failed,
+                Some(false) => Retry::CarriedOut,
+                None => Retry::Unknown,
+            }),
+        }
+    }
+
+    /// As [`write`](Self::write). If the server is about to `end`, all that it remembers makes a version.
+    fn record(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        change: Change,
+        new_timer: NewTimer,
+        end: bool,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        let timer = match new_timer {
+            NewTimer::Is(timer) if timer != self.timer => Some(timer),
+            NewTimer::Is(_) | NewTimer::Same => None,
+        };
+        // If the handler was not reached, the timer stays.
+        self.has_fired &= self.timer.is_none();
+        let is_timed_anew = timer.is_some() || self.has_fired;
+        let is_read = matches!(change, Change::None) && !request.once && !is_timed_anew;
+        let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
+        let has_news = is_remembered || is_timed_anew || end && self.is_ahead;
+        let (state, lasts) = match change {
+            Change::None if !has_news => return Ok(None),
+            Change::None => (self.state.clone(), request.once || is_timed_anew || end),
+            Change::State(state) => (Some(state), true),
+            Change::Deleted => (None, true),
+        };
+        let of_state = state.as_ref().map_or(0, |state| state.len());
+        let timer = timer.unwrap_or_else(|| self.timer.clone());
+        let of_timer = timer.as_ref().map_or(0, |timer| timer.call.len());
+        let of_reply = if is_remembered { reply.len() } else { 0 };
+        let of_ring = self.ring.weight_with(of_reply);
+        let len = of_state + of_timer + of_ring + self.later.len();
+        blob::check_length(len, BACKUP_BYTES_MAX)?;
+        if self.ring.is_aging() {
+            self.ring.pass(now_ms());
+        }
+        if is_remembered {
+            self.ring
+                .remember(request.ids(), reply, self.ring_len.into());
+        }
+        self.timer = timer.filter(|_| state.is_some());
+        if state.is_none() {
+            self.later = Later::default();
+        }
+        self.state = state;
+        self.is_ahead = !lasts;
+        if !lasts {
+            return Ok(None);
+        }
+        self.ver += 1;
+        self.has_fired = false;
+        self.encode(&self.ring).map(Some)
+    }
+
+    /// Encodes the backup, with this memory of requests.
+    fn encode(&self, ring: &Ring) -> Result<Blob, String> {
+        let content = match (&self.state, &self.timer) {
+            (None, _) => Content::Nothing,
+            (Some(state), None) => Content::State(Raw(state)),
+            (Some(state), Some(timer)) => {
+                let timer = Timer {
+                    due: timer.due,
+                    after: timer.after,
+                    call: Raw(&timer.call),
+                    later: timer.later.clone(),
+                };
+                Content::Timed(timer, Raw(state))
+            }
+        };
+        let later = &self.later;
+        SnapshotRef {
+            content,
+            ring,
+            later,
+        }
+        .encode()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::{self, CallFailure};
+    use crate::clock;
+    use crate::protocol::delta::Delta;
+    use crate::protocol::ring::Issuer;
+    use crate::protocol::types::{NodeId, RequestId};
+
+    /// Remembers a request with this id of a client, which changes the state.
+    fn note(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
+        let request = call::of_encoded(RequestId(id), b"");
+        let change = Change::State(Blob::from(&id.to_le_bytes()));
+        let written = backup.write(&request, reply, change, NewTimer::Same, clock::now_ms);
+        assert!(written.is_ok_and(|data| data.is_some()));
+        request
+    }
+
+    /// The backup of a server that has forgotten the replies to its first two requests, and these requests.
+    fn called_often() -> (Backup, [Request; 2]) {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let answer = call::answered(&5).expect("it is written");
+        let failure = call::failed(&CallFailure::Failed("no stock".to_owned()));
+        let first = [(1, &answer), (2, &failure)].map(|(id, reply)| note(&mut backup, id, reply));
+        for id in 3..100 {
+            note(&mut backup, id, &answer);
+        }
+        (backup, first)
+    }
+
+    #[test]
+    fn a_retry_whose_reply_is_forgotten_hears_how_the_call_ended() {
+        let (backup, first) = called_often();
+        let known = first.map(|request| backup.of_retry(&request));
+        assert_eq!(known, [Some(Retry::CarriedOut), Some(Retry::Failed)]);
+    }
+
+    #[test]
+    fn a_server_forgets_the_ids_of_clients_with_time_also_when_it_goes_to_rest() {
+        let (mut backup, [request, _]) = called_often();
+        // As if its latest call had been long ago.
+        backup.ring.pass(1);
+        let LastWords { data, ver } = backup
+            .last_words(clock::now_ms)
+            .expect("there is something to forget");
+        let mut rested = Backup::read(&data, ver).expect("it is whole");
+        assert_eq!((ver, rested.ring.is_aging()), (99, false));
+        let mut awake = backup.ring.clone();
+        assert!(awake.is_aging());
+        awake.pass(clock::now_ms());
+        assert_eq!(awake, rested.ring);
+        // The entries stay, so only they tell of a retry now.
+        let known = rested.ring.judge(request.ids(), Planted::NONE);
+        assert_eq!(known, Known::New);
+        note(&mut rested, 100, b"");
+        assert!(rested.ring.is_aging(), "the 33rd reply from the end");
+    }
+
+    #[test]
+    fn a_long_reply_to_a_read_takes_no_memory() {
+        let (mut backup, _) = called_often();
+        let request = Request {
+            id: Some(RequestId(1_000)),
+            ..call::without_id(b"")
+        };
+        let before = backup.ring.clone();
+        let mut read = |len| {
+            let reply = vec![0; len];
+            let written = backup.write(
+                &request,
+                &reply,
+                Change::None,
+                NewTimer::Same,
+                clock::now_ms,
+            );
+            assert_eq!(written, Ok(None));
+            backup.ring == before
+        };
+        let short = (1..).take_while(|len| !is_long(*len)).last();
+        let short = short.expect("some replies are short");
+        assert!(read(short + 1));
+        assert!(!read(short));
+    }
+
+    #[test]
+    fn one_changed_letter_of_a_megabyte_costs_a_kilobyte_whoever_calls() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let mut text: Vec<u8> = (0..250_000_u32)
+            .flat_map(|n| n.wrapping_mul(0x9e37_79b9).to_le_bytes())
+            .collect();
+        let (mut before, mut issuer) = (None, Issuer::new(&NodeId::new("a@h", 1), 0));
+        for n in 0..100 {
+            text[n * 9_999] ^= 1;
+            let mut request = match n % 2 {
+                0 => call::without_id(b""),
+                _ => call::of_encoded(RequestId(n as u128), b""),
+            };
+            // Of the clients of another node.
+            request.id = (n % 4 < 2).then(|| issuer.issue());
+            let timer = Timer::new(n as u64, 1, Blob::EMPTY);
+            let (state, timer) = (Blob::from(&text[..]), NewTimer::Is(Some(Box::new(timer))));
+            let written = backup.write(
+                &request,
+                b"reply",
+                Change::State(state),
+                timer,
+                clock::now_ms,
+            );
+            let data = written.expect("it has room").expect("it has changed");
+            if let Some(before) = before.replace(data.clone()) {
+                let sent = Delta::between(&before, &data).len();
+                assert!(sent < 1_500, "{sent} bytes for call {n}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        note(&mut backup, 1, b"");
+        let data = backup.encode(&backup.ring).expect("it has room");
+        let added = [&data, &b"more timers"[..]].concat();
+        let mut backup = Backup::read(&added, 1).expect("it is whole");
+        note(&mut backup, 2, b"");
+        let written = backup.encode(&backup.ring).expect("it has room");
+        assert!(written.ends_with(b"more timers"));
+        let request = call::without_id(b"");
+        let deleted = backup.write(
+            &request,
+            b"",
+            Change::Deleted,
+            NewTimer::Same,
+            clock::now_ms,
+        );
+        let written = deleted.expect("it has room").expect("it has changed");
+        assert!(!written.ends_with(b"more timers"));
+    }
+
+    #[test]
+    fn a_deleted_server_still_knows_what_clients_asked() {
+        let (mut backup, first) = called_often();
+        let request = call::without_id(b"");
+        let deleted = backup.write(
+            &request,
+            b"",
+            Change::Deleted,
+            NewTimer::Same,
+            clock::now_ms,
+        );
+        assert!(deleted.is_ok_and(|data| data.is_some()));
+        assert!(first.iter().all(|it| backup.of_retry(it).is_some()));
+    }
+}

@@ -1,0 +1,153 @@
+//! Keeps frames of another cluster, perhaps the one that is about to admit this node.
+//!
+//! Rule: **Early frames** (frames).
+//!
+//! Such a frame is read, and acknowledged, when a view of its cluster is installed. Beyond the limits it is dropped, and its sender sends
+//! the messages again that still matter.
+
+use std::convert::Infallible;
+
+use super::super::blob::{Blob, VALUE_BYTES_MAX};
+use super::super::engine::{Copied, Msg, REQUEST_BYTES};
+use super::super::growing::NotKnown;
+use super::super::types::{ClusterId, Epoch, Key, NodeId};
+use super::frame::{Arrived, Head, Read};
+
+/// The most frames that wait.
+const FRAMES_MAX: usize = 16;
+
+/// The most bytes that their messages count.
+const BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+
+/// The frames that wait for a view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Early(Vec<EarlyFrame>);
+
+/// A frame that waits for a view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct EarlyFrame {
+    from: NodeId,
+    cluster: ClusterId,
+    head: Head,
+    messages: Vec<Owned>,
+    bytes: usize,
+}
+
+/// A [`Read`] that borrows nothing.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Owned {
+    Copy {
+        key: Key,
+        is_hold: bool,
+        gen_: Epoch,
+        ver: u64,
+        data: Blob,
+    },
+    Other(Msg),
+    NotKnown {
+        what: NotKnown,
+        is_copy: bool,
+    },
+}
+
+impl Early {
+    /// Keeps a frame if there is room.
+    ///
+    /// # Errors
+    /// A message cannot be read. The whole frame is dropped.
+    pub(super) fn keep<'a, E>(
+        &mut self,
+        frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+    ) -> Result<(), E> {
+        if self.0.len() == FRAMES_MAX {
+            return Ok(());
+        }
+        let room = BYTES_MAX - self.0.iter().map(|frame| frame.bytes).sum::<usize>();
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        for read in frame.messages {
+            let message = Owned::of(read?);
+            bytes += message.weight();
+            if bytes > room {
+                return Ok(());
+            }
+            messages.push(message);
+        }
+        self.0.push(EarlyFrame {
+            from: frame.from.clone(),
+            cluster: frame.cluster,
+            // We have sent no frame in that cluster, so its members have none to acknowledge.
+            head: Head {
+                taken: None,
+                ..frame.head
+            },
+            messages,
+            bytes,
+        });
+        Ok(())
+    }
+
+    /// Takes out all frames, the oldest first.
+    pub(super) fn take(&mut self) -> Vec<EarlyFrame> {
+        std::mem::take(&mut self.0)
+    }
+}
+
+impl EarlyFrame {
+    /// The frame, as if it had just arrived.
+    pub(super) fn arrived(
+        &self,
+    ) -> Arrived<'_, impl Iterator<Item = Result<Read<'_>, Infallible>>> {
+        Arrived {
+            from: &self.from,
+            cluster: self.cluster,
+            head: self.head.clone(),
+            messages: self.messages.iter().map(|message| Ok(message.read())),
+        }
+    }
+}
+
+impl Owned {
+    fn of(read: Read<'_>) -> Self {
+        match read {
+            Read::Copy(key, copied) => Self::Copy {
+                key: key.to_key(),
+                is_hold: copied.is_hold,
+                gen_: copied.gen_,
+                ver: copied.ver,
+                data: copied.data.into(),
+            },
+            Read::Other(msg) => Self::Other(msg),
+            Read::NotKnown { what, is_copy } => Self::NotKnown { what, is_copy },
+        }
+    }
+
+    fn read(&self) -> Read<'_> {
+        match *self {
+            Self::Copy {
+                ref key,
+                is_hold,
+                gen_,
+                ver,
+                ref data,
+            } => Read::Copy(
+                key.borrowed(),
+                Copied {
+                    is_hold,
+                    gen_,
+                    ver,
+                    data,
+                },
+            ),
+            Self::Other(ref msg) => Read::Other(msg.clone()),
+            Self::NotKnown { what, is_copy } => Read::NotKnown { what, is_copy },
+        }
+    }
+
+    fn weight(&self) -> usize {
+        match self {
+            Self::Copy { data, .. } => REQUEST_BYTES + data.len(),
+            Self::Other(msg) => msg.weight(),
+            Self::NotKnown { .. } => REQUEST_BYTES,
+        }
+    }
+}

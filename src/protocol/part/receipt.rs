@@ -1,0 +1,128 @@
+//! Reads a frame: counts the copies that it acknowledges, passes its messages to the engine, and acknowledges it in turn.
+//!
+//! Rule: **Acknowledgements** (frames).
+//!
+//! One acknowledgement covers all copies of a frame, and names those that the receiver did not keep. The receiver keeps copies only if it
+//! is in the epoch that the frame was sent in. The sender counts them only if both are still in that epoch when the answer arrives.
+//! Otherwise it sends the missing copies again under the new view. This file has no state of its own.
+
+use smallvec::SmallVec;
+
+use super::super::engine::{Engine, Msg, PREFETCHED};
+use super::super::types::{Epoch, NodeId};
+use super::frame::{Arrived, Copies, Read, Taken};
+use super::out::Out;
+use super::outbox::Sent;
+
+/// Handles a frame of the part's own cluster.
+///
+/// # Errors
+/// Returns the error of the first message that cannot be read. The messages before it count.
+pub(super) fn take_in<'a, E>(
+    engine: &mut Engine,
+    out: &mut Out,
+    leased: bool,
+    frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+) -> Result<(), E> {
+    let Arrived {
+        from,
+        head,
+        messages,
+        ..
+    } = frame;
+    let same_epoch = head.epoch == engine.epoch();
+    if let Some(Taken { number, copies }) = head.taken {
+        let outbox = out.exchange.outbox(from);
+        let sent = outbox.acked(number, engine.planted());
+        let count = sent.len();
+        let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
+        outbox.keep(kept.as_deref().filter(|kept| kept.len() == count));
+        if let Some(kept) = kept {
+            engine.kept(leased, from, &kept, out);
+        }
+    }
+    let mut except = Vec::new();
+    let read = read(engine, leased, from, head.epoch, messages, &mut except, out);
+    if head.number > 0 {
+        let copies = match same_epoch && read.is_ok() {
+            true => Copies::Kept { except },
+            false => Copies::Void,
+        };
+        let number = head.number;
+        let outbox = out.exchange.outbox(from);
+        outbox.owe_ack(Taken { number, copies });
+    }
+    read
+}
+
+/// Handles the messages of a frame. Adds the places of the copies that we do not keep to `except`.
+fn read<'a, E>(
+    engine: &mut Engine,
+    leased: bool,
+    from: &NodeId,
+    epoch: Epoch,
+    messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
+    except: &mut Vec<u32>,
+    out: &mut Out,
+) -> Result<(), E> {
+    let mut messages = messages.into_iter();
+    let same_epoch = epoch == engine.epoch();
+    let mut place = 0;
+    let mut near = SmallVec::<[_; PREFETCHED]>::new();
+    loop {
+        near.extend(messages.by_ref().take(PREFETCHED));
+        if near.is_empty() {
+            return Ok(());
+        }
+        engine.prefetch(near.iter().flatten().filter_map(Read::key));
+        for read in near.drain(..) {
+            match read? {
+                Read::Copy(key, copied) if same_epoch => {
+                    if !engine.keep(from, key, copied, out) {
+                        except.push(place);
+                    }
+                    place += 1;
+                }
+                Read::Other(Msg::Patch(patch)) if same_epoch => {
+                    if !engine.patch(from, &patch, out) {
+                        except.push(place);
+                    }
+                    place += 1;
+                }
+                Read::Copy(key, copied) => {
+                    let msg = copied.to_msg(key.to_key());
+                    engine.receive(leased, from, epoch, msg, out);
+                }
+                Read::Other(msg) => engine.receive(leased, from, epoch, msg, out),
+                Read::NotKnown { what, is_copy } => {
+                    if is_copy {
+                        except.push(place);
+                        place += 1;
+                    }
+                    if engine.view().contains(from) {
+                        out.send(from, Msg::NotKnown(what));
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Which copies of a frame its receiver has kept. None if they are void.
+fn without_exceptions(mut copies: Vec<Sent>, answer: Copies) -> Option<Vec<Sent>> {
+    let Copies::Kept { except } = answer else {
+        return None;
+    };
+    if !except.is_sorted_by(|a, b| a < b) {
+        return None;
+    }
+    // From the last to the first, so that the earlier places stay valid.
+    for place in except.into_iter().rev() {
+        if let Ok(place) = usize::try_from(place)
+            && place < copies.len()
+        {
+            copies.swap_remove(place);
+        }
+    }
+    Some(copies)
+}

@@ -1,0 +1,47 @@
+//! The two requests that a part makes or reads itself. All others are opaque to it, and begin with other bytes: see `call.rs`.
+
+use super::super::blob::Blob;
+use super::super::engine::Request;
+use super::super::types::NodeName;
+
+/// Handle the call that the server wanted to get by now. The time follows.
+const TIMER: u8 = 3;
+
+/// Say which version the state has, and tell a node of the next change. The node's name follows.
+pub(crate) const WATCH: u8 = 4;
+
+/// A request that has no id, and was never sent.
+pub fn plain(payload: Blob) -> Request {
+    Request {
+        id: None,
+        payload,
+        once: false,
+        again: false,
+        span: 0,
+    }
+}
+
+/// The request to handle the call that a server wanted to get by `now_ms`.
+pub fn timer(now_ms: u64) -> Request {
+    let [a, b, c, d, e, f, g, h] = now_ms.to_le_bytes();
+    plain(Blob::from(&[TIMER, a, b, c, d, e, f, g, h]))
+}
+
+/// The time in a call that [`timer`] has made. None for any other call.
+pub fn time_of(call: &[u8]) -> Option<u64> {
+    let time = call.strip_prefix(&[TIMER])?;
+    Some(u64::from_le_bytes(time.try_into().ok()?))
+}
+
+/// The request for the version of a server. `node` wants to hear of the next change.
+pub fn watch(node: &NodeName) -> Request {
+    plain([&[WATCH], node.as_str().as_bytes()].concat().into())
+}
+
+/// The node in a request that [`watch`] has made. None for any other request.
+pub fn watcher(request: &Request) -> Option<NodeName> {
+    match request.call() {
+        [WATCH, name @ ..] => Some(NodeName::new(str::from_utf8(name).ok()?)),
+        _ => None,
+    }
+}

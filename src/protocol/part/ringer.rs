@@ -1,0 +1,65 @@
+//! Calls the servers whose timers are due. `engine/timers.rs` says which these are.
+//!
+//! Rule: **Ringing** (casts and timers).
+//!
+//! The call of a timer is a cast. But if a lost node may have died with the call, the part itself hands it to the engine as a suspect, and
+//! gives it up as any client would. This file asks the engine for due timers, and gives it suspects.
+
+use std::collections::BTreeMap;
+
+use super::super::engine::Engine;
+use super::super::types::Key;
+use super::effect::{Cast, Effect};
+use super::out::Out;
+use super::requests;
+
+/// The part's own tokens begin here. Those of its driver are lower.
+const OWN_TOKENS: u64 = 1 << 63;
+
+/// The calls of timers for which a part waits itself. They are requests of the engine, whose limit bounds them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Ringer {
+    /// By token: the server, and for how many ticks the call has waited.
+    open: BTreeMap<u64, (Key, u32)>,
+    /// How many tokens were used.
+    used: u64,
+}
+
+impl Ringer {
+    /// Calls the servers whose time has come, and whose home this node is.
+    pub(super) fn ring(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
+        for due in engine.due_timers(now_ms) {
+            let key = due.key.clone();
+            let request = requests::timer(engine.time_of(&key, now_ms));
+            if due.dead.is_empty() {
+                out.effects.push_back(Effect::Cast(Cast { key, request }));
+            } else {
+                let token = OWN_TOKENS + self.used;
+                self.used += 1;
+                self.open.insert(token, (key, 0));
+                engine.ask_suspect(token, due, request, out);
+            }
+        }
+    }
+
+    /// Notes an answer. Returns whether it is for a call of the part's own, so that no client waits for it.
+    pub(super) fn answered(&mut self, token: u64) -> bool {
+        let is_own = token >= OWN_TOKENS;
+        if is_own {
+            self.open.remove(&token);
+        }
+        is_own
+    }
+
+    /// Counts a tick, and takes the calls that have waited too long. Their timers ring again.
+    pub(super) fn take_overdue(&mut self, patience_ticks: u32) -> Vec<(u64, Key)> {
+        let mut overdue = Vec::new();
+        self.open.retain(|token, (key, waited)| {
+            *waited = waited.saturating_add(1);
+            let waits = *waited <= patience_ticks;
+            overdue.extend((!waits).then(|| (*token, key.clone())));
+            waits
+        });
+        overdue
+    }
+}

@@ -1,0 +1,60 @@
+//! Finds the servers without a state: they were deleted, or none of their calls has succeeded.
+//!
+//! Rule: **Stateless servers** (rest).
+//!
+//! Such a server goes to rest at the next tick at which it can, without an idle time. This file only reads the engine.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::super::engine::{Engine, Ran};
+use super::super::snapshot::is_blank;
+use super::super::types::{Epoch, Key};
+use super::effect::Effect;
+
+/// How many servers are offered for rest in a tick, so that the part goes on meanwhile.
+const AT_A_TICK: usize = 1_000;
+
+/// The servers of this node that had no state when we last looked.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Stateless(BTreeSet<Key>);
+
+impl Stateless {
+    /// Notes the server if it has no state after this outcome.
+    pub(super) fn note(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
+        match ran {
+            Ran::Done {
+                data: Some(data), ..
+            } if is_blank(data) => {
+                self.0.insert(key.clone());
+            }
+            // Its first call may have failed.
+            Ran::Done { data: None, .. } => self.look_at(key, engine),
+            Ran::Done { .. } | Ran::Unknown => {}
+        }
+    }
+
+    /// Notes the server and returns its generation, if it lives here without a state. Forgets it otherwise.
+    fn check(&mut self, key: &Key, engine: &Engine) -> Option<Epoch> {
+        let owned = engine.owned_state(key).filter(|(.., data)| is_blank(data));
+        match owned {
+            Some(_) => self.0.insert(key.clone()),
+            None => self.0.remove(key),
+        };
+        owned.map(|(gen_, ..)| gen_)
+    }
+
+    /// Notes whether the server lives here without a state.
+    pub(super) fn look_at(&mut self, key: &Key, engine: &Engine) {
+        self.check(key, engine);
+    }
+
+    /// Has the driver offer some of the servers for rest. Those that stay get another try at the next tick.
+    pub(super) fn tick(&mut self, engine: &Engine, effects: &mut VecDeque<Effect>) {
+        let keys: Vec<Key> = self.0.iter().take(AT_A_TICK).cloned().collect();
+        for key in keys {
+            if let Some(gen_) = self.check(&key, engine) {
+                effects.push_back(Effect::Stateless { key, gen_ });
+            }
+        }
+    }
+}

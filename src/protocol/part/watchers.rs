@@ -1,0 +1,140 @@
+//! Tells the nodes whose clients wait for changes of servers that live here.
+//!
+//! Rule: **Watchers** (casts and timers).
+//!
+//! A node asks for the version of a server, and thereby to be told of the next change. We tell it once, when all keepers have that change.
+//! Then it asks again. A watched server does not go to rest. Only speed depends on this: the other node also asks again with each new view,
+//! and from time to time. This file only reads the engine.
+
+use std::collections::BTreeMap;
+
+use super::super::engine::{Engine, Index, Msg, Request};
+use super::super::types::{Epoch, Key, NodeId, NodeName, spread};
+use super::super::view::View;
+use super::effect::Effect;
+use super::out::Out;
+use super::requests;
+use super::settings::TICK_MS;
+
+/// The longest time until a node asks for a version again, if its clients still wait.
+pub const ASKED_AGAIN_MS: u64 = 5_000;
+
+/// We forget a watched server if no node has asked for it during one whole period of this length.
+const PERIOD_TICKS: u64 = 2 * ASKED_AGAIN_MS / TICK_MS;
+
+/// The most servers of a part whose changes are told. Who waits for one more finds out when it asks again.
+const WATCHED_MAX: usize = 100_000;
+
+/// The nodes that wait for changes in one part.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Watchers {
+    /// The nodes for each server that was asked for in this period, by [`number`].
+    young: Index<Vec<NodeName>>,
+    /// The same for the servers that were last asked for in the period before.
+    old: Index<Vec<NodeName>>,
+    /// The watched servers that have changed, with generation and version after the *first* change: the keepers of a busy server may never
+    /// have the latest one.
+    changed: BTreeMap<Key, (Epoch, u64)>,
+    /// The ticks of this period.
+    ticks: u64,
+}
+
+/// A change that is backed up, and the nodes that wait for it.
+pub(super) struct News {
+    key: Key,
+    nodes: Vec<NodeName>,
+}
+
+impl Watchers {
+    /// Reads a request on its way to its server, and notes if a member wants to hear of the next change.
+    pub(super) fn read(&mut self, key: &Key, request: &Request, view: &View) {
+        let Some(node) = requests::watcher(request).filter(|node| view.named(node).is_some())
+        else {
+            return;
+        };
+        let mut nodes = self.take(key).nodes;
+        if !nodes.contains(&node) {
+            nodes.push(node);
+        }
+        if self.len() < WATCHED_MAX {
+            self.young.insert(number(key), nodes);
+        }
+    }
+
+    /// Whether somebody waits for a change of the server.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        let is_in = |period: &Index<_>| period.get(number(key)).is_some();
+        self.len() > 0 && (is_in(&self.young) || is_in(&self.old))
+    }
+
+    /// Notes that the engine has taken a change of a server. Returns the news if no keeper has to acknowledge the change first.
+    pub(super) fn changed(&mut self, key: &Key, engine: &Engine) -> Option<News> {
+        if !self.has(key) {
+            return None;
+        }
+        let (gen_, ver, _) = engine.owned_state(key)?;
+        if !waits_for_keepers(key, gen_, ver, engine) {
+            return Some(self.take(key));
+        }
+        self.changed.entry(key.clone()).or_insert((gen_, ver));
+        None
+    }
+
+    /// Takes the changes that the keepers have by now.
+    pub(super) fn take_news(&mut self, engine: &Engine) -> Vec<News> {
+        let mut keys = Vec::new();
+        self.changed.retain(|key, (gen_, ver)| {
+            let waits = waits_for_keepers(key, *gen_, *ver, engine);
+            keys.extend((!waits).then(|| key.clone()));
+            waits
+        });
+        keys.iter().map(|key| self.take(key)).collect()
+    }
+
+    /// Counts a tick. No period runs while nobody watches.
+    pub(super) fn tick(&mut self) {
+        self.ticks += 1;
+        if self.ticks == PERIOD_TICKS || self.len() == 0 {
+            self.ticks = 0;
+            self.old = std::mem::take(&mut self.young);
+        }
+    }
+
+    fn take(&mut self, key: &Key) -> News {
+        let nodes = self
+            .young
+            .remove(number(key))
+            .or_else(|| self.old.remove(number(key)));
+        News {
+            key: key.clone(),
+            nodes: nodes.unwrap_or_default(),
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.young.len() + self.old.len()
+    }
+}
+
+impl News {
+    /// Tells those of the nodes that are still members.
+    pub(super) fn tell(self, me: &NodeId, view: &View, out: &mut Out) {
+        for id in view.ids().filter(|id| self.nodes.contains(&id.name)) {
+            let key = self.key.clone();
+            match id == me {
+                true => out.effects.push_back(Effect::Changed(key)),
+                false => out.send(id, Msg::Changed { key }),
+            }
+        }
+    }
+}
+
+/// The number under which a server is noted. If two have the same, the watchers of one find out when they ask again.
+fn number(key: &Key) -> u64 {
+    spread(key.hash())
+}
+
+/// Whether the server still lives here, and a keeper lacks this version.
+fn waits_for_keepers(key: &Key, gen_: Epoch, ver: u64, engine: &Engine) -> bool {
+    engine.backed_up(key, gen_).is_some_and(|acked| acked < ver)
+}
