@@ -36,6 +36,8 @@ pub mod requests;
 mod ringer;
 mod settings;
 mod stateless;
+#[cfg(test)]
+mod tests;
 mod watchers;
 
 use std::convert::Infallible;

@@ -1,11 +1,14 @@
 //! An owner's part and a keeper's in one thread, with every message encoded and decoded: for a machine that counts
 //! instructions.
 
-use std::collections::VecDeque;
+use std::convert::Infallible;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Effect, Engine, Input, Msg, Ran, Request};
+use statekeeper::protocol::engine::{Answer, Msg, Ran};
 use statekeeper::protocol::growing;
+use statekeeper::protocol::part::{
+    Arrived, Effect, Input, Leased, OpenLinks, Part, Settings, requests,
+};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 use statekeeper::protocol::view::View;
 
@@ -15,14 +18,12 @@ use crate::support::player::name;
 const PLAYERS: u64 = 1_000;
 /// So many requests are given before their messages are delivered.
 const IN_FLIGHT: u64 = 64;
-const PENDING_MAX: usize = 100_000;
 
-/// Two parts, and the messages between them.
+/// Two parts.
 struct Pair {
     ids: [NodeId; 2],
-    parts: [Engine; 2],
-    flying: VecDeque<(usize, Vec<u8>)>,
-    effects: Vec<Effect>,
+    parts: [Part; 2],
+    lease: Leased,
     points: u64,
     answered: u64,
 }
@@ -41,12 +42,11 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
         terms: Default::default(),
         later: Default::default(),
     };
-    let part = |id: &NodeId| Engine::new(id.clone(), view.clone(), 1, PENDING_MAX, 0);
+    let part = |id: &NodeId| Part::new(id.clone(), view.clone(), Settings::default());
     let mut pair = Pair {
         parts: ids.each_ref().map(part),
         ids,
-        flying: VecDeque::new(),
-        effects: Vec::new(),
+        lease: Leased::of(&view, true),
         points: 0,
         answered: 0,
     };
@@ -55,20 +55,14 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
         .map(|number| Key::new(kind, name("player", number)))
         .collect();
     for token in 0..rewards {
-        let request = Request {
-            id: None,
-            payload: Blob::from(&[0, 2]),
-            again: false,
-            once: false,
-            span: 0,
-        };
-        let input = Input::Request {
+        let input = Input::Call {
             token,
             key: keys[usize::try_from(token % PLAYERS)?].clone(),
-            request,
-            hint: None,
+            request: requests::plain(Blob::from(&[0, 2])),
+            is_inside: false,
         };
-        pair.step(0, input)?;
+        pair.parts[0].handle(pair.lease, input);
+        pair.carry_out(0)?;
         if token % IN_FLIGHT == IN_FLIGHT - 1 {
             pair.deliver()?;
         }
@@ -82,59 +76,62 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
 
 impl Pair {
     fn deliver(&mut self) -> Res<()> {
-        while let Some((to, bytes)) = self.flying.pop_front() {
-            let input = Input::Message {
-                from: self.ids[1 - to].clone(),
-                epoch: Epoch(1),
-                msg: growing::read(&bytes)?,
-            };
-            self.step(to, input)?;
-        }
+        while self.send(0, 1)? | self.send(1, 0)? {}
         Ok(())
     }
 
-    fn step(&mut self, at: usize, input: Input) -> Res<()> {
-        let mut effects = std::mem::take(&mut self.effects);
-        self.parts[at].handle(true, input, &mut effects);
-        for effect in effects.drain(..) {
-            self.effect(at, effect)?;
-        }
-        self.effects = effects;
-        Ok(())
-    }
-
-    fn effect(&mut self, at: usize, effect: Effect) -> Res<()> {
-        match effect {
-            Effect::Send { msg, .. } => self.send(1 - at, &msg),
-            Effect::Copy { to, key, .. } => {
-                let copied = self.parts[at].copy_of(&key, &to).ok_or("nothing to put")?;
-                let msg = copied.to_msg(key.clone());
-                self.send(1 - at, &msg)
-            }
-            Effect::Start { .. } => Ok(()),
-            Effect::Run { key, gen_, .. } => {
-                self.points += 1;
-                let ran = Ran::Done {
-                    reply: Blob::from(&[1]),
-                    data: Some(Blob::from(&self.points.to_le_bytes())),
-                };
-                self.step(at, Input::Ran { key, gen_, ran })
-            }
-            Effect::Answer {
-                answer: Answer::Reply(_),
-                ..
-            } => {
-                self.answered += 1;
-                Ok(())
-            }
-            other => Err(format!("unexpected: {other:?}").into()),
-        }
-    }
-
-    fn send(&mut self, to: usize, msg: &Msg) -> Res<()> {
+    /// Sends one frame. Returns false if there is none.
+    fn send(&mut self, from: usize, to: usize) -> Res<bool> {
+        let mut messages: Vec<Msg> = Vec::new();
+        let Some((_, head)) = self.parts[from].next_frame(&mut OpenLinks, &mut messages) else {
+            return Ok(false);
+        };
         let mut bytes = Vec::new();
-        growing::write(msg, &mut bytes)?;
-        self.flying.push_back((to, bytes));
+        for msg in &mut messages {
+            bytes.clear();
+            growing::write(msg, &mut bytes)?;
+            *msg = growing::read(&bytes)?;
+        }
+        let frame = Arrived {
+            from: &self.ids[from],
+            cluster: ClusterId(1),
+            head,
+            messages: messages.iter().map(|msg| Ok(msg.into())),
+        };
+        self.parts[to].take_in::<Infallible>(self.lease, frame)?;
+        self.carry_out(to)?;
+        Ok(true)
+    }
+
+    fn carry_out(&mut self, at: usize) -> Res<()> {
+        while let Some(effect) = self.parts[at].next_effect() {
+            match effect {
+                Effect::Start { .. } => {}
+                Effect::Run { key, gen_, .. } => {
+                    self.points += 1;
+                    // A state that begins with 0 would be that of a deleted player.
+                    let state = self.points << 8 | 1;
+                    let ran = Ran::Done {
+                        reply: Blob::from(&[1]),
+                        data: Some(Blob::from(&state.to_le_bytes())),
+                    };
+                    self.parts[at].handle(
+                        self.lease,
+                        Input::Ran {
+                            key,
+                            gen_,
+                            ran,
+                            direct: None,
+                        },
+                    );
+                }
+                Effect::Answer {
+                    answer: Answer::Reply(_),
+                    ..
+                } => self.answered += 1,
+                other => return Err(format!("unexpected: {other:?}").into()),
+            }
+        }
         Ok(())
     }
 }

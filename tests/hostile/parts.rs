@@ -1,10 +1,15 @@
 //! Three nodes of one part each, with chance for a network: the valid traffic that hostile messages are made of.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Request};
+use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran, Request};
+use statekeeper::protocol::part::{
+    Arrived, Copies, Deadline, Effect, Head, Input, Leased, OpenLinks, Part, Settings, Taken,
+};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, RequestId};
 use statekeeper::protocol::view::View;
 
@@ -21,13 +26,17 @@ const HEARD_MAX: usize = 200;
 /// How often a healing cluster gets to say everything until it must be quiet.
 const ROUNDS_MAX: usize = 400;
 
-/// A message on its way.
+/// No timer is due at that time.
+const TICK: Input = Input::Tick { now_ms: 0 };
+
+/// A frame on its way.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Packet {
-    pub(crate) from: NodeId,
-    pub(crate) to: NodeId,
-    pub(crate) epoch: Epoch,
-    pub(crate) msg: Msg,
+struct Packet {
+    from: NodeId,
+    to: NodeId,
+    cluster: ClusterId,
+    head: Head,
+    messages: Vec<Msg>,
 }
 
 /// What a hostile peer does to one node.
@@ -35,14 +44,19 @@ pub(crate) struct Packet {
 pub(crate) struct Attack {
     to: usize,
     from: NodeId,
+    cluster: ClusterId,
     epoch: Epoch,
+    /// The number of the frame.
+    number: u64,
+    /// The frame that it acknowledges, and the exceptions.
+    taken: Option<(u64, Vec<u32>)>,
     msg: Msg,
     times: u32,
 }
 
 struct Node {
     id: NodeId,
-    engine: Engine,
+    part: Part,
     leased: bool,
     /// What the servers were given, oldest first; none while a server is down.
     servers: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
@@ -54,13 +68,13 @@ pub(crate) struct World {
     pub(crate) dice: Dice,
     nodes: Vec<Node>,
     pub(crate) keys: Vec<Key>,
-    pub(crate) net: Vec<Packet>,
+    net: Vec<Packet>,
     /// Some of what was ever sent, to make hostile messages of.
     heard: Vec<Packet>,
     view: View,
     tokens: u64,
     /// Why messages were refused as no member's.
-    pub(crate) refused: BTreeMap<&'static str, u64>,
+    pub(crate) refused: BTreeMap<String, u64>,
     /// How many requests got which kind of answer.
     pub(crate) answers: BTreeMap<&'static str, u64>,
 }
@@ -73,8 +87,14 @@ fn member(id: &NodeId) -> Member {
     Member::new(id.clone(), "h:1")
 }
 
-fn part(me: &NodeId, view: View) -> Engine {
-    Engine::new(me.clone(), view, 1, PENDING_MAX, me.incarnation as u16).with_bytes_max(BYTES_MAX)
+fn part(me: &NodeId, view: View) -> Part {
+    let settings = Settings {
+        index: me.incarnation as u16,
+        waiting_max: PENDING_MAX,
+        bytes_max: BYTES_MAX,
+        ..Settings::default()
+    };
+    Part::new(me.clone(), view, settings)
 }
 
 impl World {
@@ -89,7 +109,7 @@ impl World {
         };
         let node = |n: usize| Node {
             id: id(n, 1),
-            engine: part(&id(n, 1), first.clone()),
+            part: part(&id(n, 1), first.clone()),
             leased: true,
             servers: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -116,7 +136,7 @@ impl World {
             0..25 => self.ask(n),
             25..60 => self.deliver(),
             60..80 => self.run(n),
-            80..84 => self.step(n, Input::Tick),
+            80..84 => self.step(n, TICK),
             84..87 => self.give_up(n),
             87..89 => {
                 self.tokens += 1;
@@ -127,15 +147,26 @@ impl World {
             89..91 => self.crash(n),
             91 => {
                 let key = self.key();
-                if let Some(gen_) = self.nodes[n].engine.owns(&key) {
-                    self.step(n, Input::Rest { key, gen_ });
+                if let Some(gen_) = self.nodes[n].part.engine().owns(&key) {
+                    self.step(
+                        n,
+                        Input::Rest {
+                            key,
+                            gen_,
+                            words: None,
+                        },
+                    );
                 }
             }
             92 => {
                 self.nodes[n].leased = self.dice.percent(70);
                 self.step(n, Input::Leased);
             }
-            93 => self.step(n, Input::Linked),
+            93 => {
+                let peer = self.nodes[self.dice.between(0, 3) as usize].id.clone();
+                self.step(n, Input::LinkDown(peer));
+                self.step(n, Input::LinkUp);
+            }
             94 => self.step(n, Input::Refuse),
             95 => drop(self.net.pop()),
             96..98 => {
@@ -152,12 +183,13 @@ impl World {
         let heard = self.dice.pick(&self.heard)?;
         let mut nodes: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
         nodes.extend([id(0, 9), id(7, 1), heard.from.clone()]);
-        let msg = mutate::message(&mut self.dice, &heard.msg, &self.keys, &nodes)?;
+        let msg = self.dice.pick(&heard.messages)?;
+        let msg = mutate::message(&mut self.dice, &msg, &self.keys, &nodes)?;
         let to = self.dice.between(0, 3) as usize;
-        let now = self.nodes[to].engine.epoch().0;
+        let now = self.nodes[to].part.engine().epoch().0;
         let epoch = match self.dice.between(0, 4) {
             0 => mutate::number(&mut self.dice, now),
-            1 => heard.epoch.0,
+            1 => heard.head.epoch.0,
             _ => now,
         };
         let from = if self.dice.percent(70) {
@@ -166,10 +198,17 @@ impl World {
             heard.from
         };
         let times = if self.dice.percent(1) { 500 } else { 1 };
+        let acknowledged = mutate::number(&mut self.dice, heard.head.number);
+        let except = (0..self.dice.between(0, 3))
+            .map(|at| mutate::number(&mut self.dice, at) as u32)
+            .collect();
         Some(Attack {
             to,
             from,
+            cluster: ClusterId(if self.dice.percent(3) { 2 } else { 1 }),
             epoch: Epoch(epoch),
+            number: mutate::number(&mut self.dice, heard.head.number),
+            taken: self.dice.percent(20).then_some((acknowledged, except)),
             msg,
             times,
         })
@@ -177,14 +216,22 @@ impl World {
 
     /// Carries it out.
     pub(crate) fn suffer(&mut self, attack: &Attack) {
-        for _ in 0..attack.times {
-            let input = Input::Message {
-                from: attack.from.clone(),
+        let taken = attack.taken.clone().map(|(number, except)| Taken {
+            number,
+            copies: Copies::Kept { except },
+        });
+        let packet = Packet {
+            from: attack.from.clone(),
+            to: self.nodes[attack.to].id.clone(),
+            cluster: attack.cluster,
+            head: Head {
                 epoch: attack.epoch,
-                msg: attack.msg.clone(),
-            };
-            self.step(attack.to, input);
-        }
+                number: attack.number,
+                taken,
+            },
+            messages: vec![attack.msg.clone()],
+        };
+        (0..attack.times).for_each(|_| self.receive(&packet));
     }
 
     fn key(&mut self) -> Key {
@@ -205,15 +252,13 @@ impl World {
             span: 0,
         };
         self.nodes[n].open.insert(token, key.clone());
-        let hints: [NodeId; 4] = std::array::from_fn(|n| self::id(n, 1));
-        let hint = self.dice.pick(&hints).filter(|_| self.dice.percent(20));
         self.step(
             n,
-            Input::Request {
+            Input::Call {
                 token,
                 key,
                 request,
-                hint,
+                is_inside: false,
             },
         );
     }
@@ -232,16 +277,24 @@ impl World {
             return;
         }
         let at = self.dice.between(0, self.net.len() as u64) as usize;
-        let Packet {
-            from,
-            to,
-            epoch,
-            msg,
-        } = self.net.remove(at);
+        let packet = self.net.remove(at);
+        self.receive(&packet);
+    }
+
+    fn receive(&mut self, packet: &Packet) {
         // A connection is bound to two lives.
-        if let Some(n) = self.nodes.iter().position(|node| node.id == to) {
-            self.step(n, Input::Message { from, epoch, msg });
-        }
+        let Some(n) = self.nodes.iter().position(|node| node.id == packet.to) else {
+            return;
+        };
+        let frame = Arrived {
+            from: &packet.from,
+            cluster: packet.cluster,
+            head: packet.head.clone(),
+            messages: packet.messages.iter().map(|msg| Ok(msg.into())),
+        };
+        let lease = self.lease(n);
+        let Ok(()) = self.nodes[n].part.take_in::<Infallible>(lease, frame);
+        self.follow_up(n, packet);
     }
 
     /// A server handles its oldest request.
@@ -266,10 +319,18 @@ impl World {
             },
             _ => Ran::Done {
                 reply: Blob::from(b"5"),
-                data: Some(Blob::from(vec![2; 100])),
+                data: Some(Blob::from(vec![1; 100])),
             },
         };
-        self.step(n, Input::Ran { key, gen_, ran });
+        self.step(
+            n,
+            Input::Ran {
+                key,
+                gen_,
+                ran,
+                direct: None,
+            },
+        );
     }
 
     fn crash(&mut self, n: usize) {
@@ -311,7 +372,7 @@ impl World {
                 let me = id(n, lost.incarnation + 1);
                 let alone = View::alone(ClusterId(1_000 + lost.incarnation), member(&me));
                 let node = Node {
-                    engine: part(&me, alone),
+                    part: part(&me, alone),
                     id: me,
                     leased: true,
                     servers: BTreeMap::new(),
@@ -328,45 +389,62 @@ impl World {
         self.nodes
             .iter()
             .filter(|node| self.view.contains(&node.id))
-            .all(|node| node.engine.epoch() == self.view.epoch && node.engine.is_complete())
+            .all(|node| {
+                node.part.engine().epoch() == self.view.epoch && node.part.engine().is_complete()
+            })
     }
 
     fn install(&mut self, n: usize) {
-        self.step(n, Input::Install(self.view.clone()));
+        let (view, left) = (self.view.clone(), Vec::new());
+        if *self.nodes[n].part.engine().view() != view {
+            self.step(n, Input::Install { view, left });
+        }
     }
 
-    /// One step of one machine. Whatever the input: no panic, right books, everything within its limits.
-    pub(crate) fn step(&mut self, n: usize, input: Input) {
-        let shown = input.clone();
-        let mut out = Vec::new();
-        let leased = self.nodes[n].leased;
-        self.nodes[n].engine.handle(leased, input, &mut out);
-        if let Err(wrong) = self.nodes[n].engine.audit() {
-            panic!("wrong: {wrong}, after {shown:?}");
+    fn lease(&self, n: usize) -> Leased {
+        Leased::of(self.nodes[n].part.engine().view(), self.nodes[n].leased)
+    }
+
+    fn step(&mut self, n: usize, input: Input) {
+        let lease = self.lease(n);
+        self.nodes[n].part.handle(lease, input.clone());
+        self.follow_up(n, &input);
+    }
+
+    /// Carries out what a part wants after a step. Whatever its `cause`: no panic, right books, everything within its limits.
+    fn follow_up(&mut self, n: usize, cause: &dyn Debug) {
+        let Node { id, part, .. } = &mut self.nodes[n];
+        if let Err(wrong) = part.engine().audit() {
+            panic!("wrong: {wrong}, after {cause:?}");
         }
-        assert!(
-            out.len() <= EFFECTS_MAX,
-            "{} effects of {shown:?}",
-            out.len()
-        );
-        for effect in out {
-            self.effect(n, effect);
+        let effects: Vec<Effect> = std::iter::from_fn(|| part.next_effect()).collect();
+        let (mut messages, mut packets, mut count) = (Vec::new(), Vec::new(), effects.len());
+        while let Some((to, head)) = part.next_frame(&mut OpenLinks, &mut messages) {
+            count += messages.len();
+            packets.push(Packet {
+                from: id.clone(),
+                to: to.clone(),
+                cluster: part.engine().view().cluster,
+                head,
+                messages: std::mem::take(&mut messages),
+            });
         }
+        assert!(count <= EFFECTS_MAX, "{count} effects of {cause:?}");
+        packets.into_iter().for_each(|packet| self.send(packet));
+        let calm = effects.iter().find_map(|effect| match effect {
+            Effect::Progress(epoch, Progress::Complete) => Some(Input::Calm(*epoch)),
+            _ => None,
+        });
+        effects.into_iter().for_each(|it| self.effect(n, it));
+        let heal = (self.nodes[n].part.next_deadline() == Deadline::Now).then_some(Input::Heal);
+        calm.into_iter().chain(heal).for_each(|it| self.step(n, it));
     }
 
     fn effect(&mut self, n: usize, effect: Effect) {
         let node = &mut self.nodes[n];
-        let epoch = node.engine.epoch();
-        let msg = match effect {
-            Effect::Send { to, msg } => (to, Some(msg)),
-            Effect::Copy { to, key, .. } => {
-                let copied = node.engine.copy_of(&key, &to);
-                let msg = copied.map(|copied| copied.to_msg(key.clone()));
-                (to, msg)
-            }
+        match effect {
             Effect::Start { key, gen_, .. } => {
                 node.servers.insert(key, (gen_, VecDeque::new()));
-                return;
             }
             Effect::Run { key, gen_, request } => {
                 if let Some((of, given)) = node.servers.get_mut(&key)
@@ -374,11 +452,9 @@ impl World {
                 {
                     given.push_back(request);
                 }
-                return;
             }
             Effect::Stop { key, .. } => {
                 node.servers.remove(&key);
-                return;
             }
             Effect::Answer { token, answer } => {
                 let kind = match answer {
@@ -394,42 +470,30 @@ impl World {
                 };
                 *self.answers.entry(kind).or_default() += 1;
                 node.open.remove(&token);
-                return;
             }
             Effect::Found { token, .. } => {
                 node.open.remove(&token);
-                return;
             }
-            Effect::Changed(_) | Effect::Listed { .. } => return,
-            Effect::Refused { rule, .. } => {
-                *self.refused.entry(rule).or_default() += 1;
-                return;
-            }
+            Effect::Refused { reason, .. } => *self.refused.entry(reason).or_default() += 1,
             Effect::Broken(invariant) => panic!("broken: {invariant}"),
-            Effect::Progress(epoch, Progress::Complete) => return self.step(n, Input::Calm(epoch)),
-            Effect::ShowView(_) | Effect::WantView(_) | Effect::Progress(..) | Effect::Quiet => {
-                return;
-            }
-        };
-        if let (to, Some(msg)) = msg
-            // What nobody takes in is lost.
-            && self.net.len() < 1_000
-        {
-            let from = node.id.clone();
-            let packet = Packet {
-                from,
-                to,
-                epoch,
-                msg,
-            };
-            if self.heard.len() < HEARD_MAX {
-                self.heard.push(packet.clone());
-            } else {
-                let at = self.dice.between(0, HEARD_MAX as u64) as usize;
-                self.heard[at] = packet.clone();
-            }
-            self.net.push(packet);
+            // These nodes have no membership, and their servers call nobody.
+            _ => {}
         }
+    }
+
+    fn send(&mut self, packet: Packet) {
+        // What nobody takes in is lost.
+        if self.net.len() >= 1_000 {
+            return;
+        }
+        if !packet.messages.is_empty() {
+            if self.heard.len() == HEARD_MAX {
+                self.heard
+                    .swap_remove(self.dice.between(0, HEARD_MAX as u64) as usize);
+            }
+            self.heard.push(packet.clone());
+        }
+        self.net.push(packet);
     }
 
     /// All faults end; then every request gets its answer.
@@ -443,7 +507,7 @@ impl World {
             }
             for n in 0..3 {
                 self.install(n);
-                self.step(n, Input::Tick);
+                self.step(n, TICK);
                 while self.nodes[n]
                     .servers
                     .values()
@@ -464,7 +528,7 @@ impl World {
     /// Nobody waits for anything: nothing is held for anybody.
     pub(crate) fn is_released(&self) -> Result<(), String> {
         for node in &self.nodes {
-            let held = node.engine.held_bytes();
+            let held = node.part.engine().held_bytes();
             if held > 0 || !node.open.is_empty() {
                 return Err(format!("{held} bytes for {:?}", node.open));
             }

@@ -132,3 +132,94 @@ impl Unbacked {
         self.handler.map(|token| Effect::NotBackedUp { token })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{GEN, Pair, install, member};
+    use super::super::{Input, Leased, requests};
+    use super::*;
+
+    /// A handler that left this version behind casts one call. Returns the effect that sends it, and the effects now.
+    fn cast(pair: &mut Pair, ver: u64) -> (Effect, Vec<Effect>) {
+        let cast = Cast {
+            key: pair.key.clone(),
+            request: requests::timer(ver),
+        };
+        let now = pair.step(Input::Casts {
+            key: pair.key.clone(),
+            gen_: GEN,
+            ver,
+            casts: vec![cast.clone()],
+        });
+        (Effect::Cast(cast), now)
+    }
+
+    fn wait(pair: &mut Pair, ver: u64) -> Vec<Effect> {
+        pair.step(Input::AwaitBackup {
+            token: 7,
+            key: pair.key.clone(),
+            gen_: GEN,
+            ver,
+        })
+    }
+
+    #[test]
+    fn casts_and_handlers_wait_for_their_version_and_keep_their_order() {
+        let mut pair = Pair::new();
+        let (backed_up, now) = cast(&mut pair, 1);
+        assert_eq!(now, [backed_up]);
+        pair.change();
+        let (first, _) = cast(&mut pair, 2);
+        wait(&mut pair, 2);
+        pair.change();
+        let (second, _) = cast(&mut pair, 3);
+        assert_eq!(
+            pair.settle(),
+            [first, Effect::BackedUp { token: 7 }, second]
+        );
+    }
+
+    #[test]
+    fn a_cast_waits_for_the_lease_and_keeps_its_server_awake() {
+        let mut pair = Pair::new();
+        let lease = std::mem::replace(&mut pair.lease, Leased::NO);
+        let (cast, _) = cast(&mut pair, 1);
+        assert!(!pair.rests() && !pair.owner.is_quiet());
+        pair.lease = lease;
+        assert_eq!(wait(&mut pair, 1), [], "no call overtakes it");
+        assert_eq!(
+            pair.step(Input::Leased),
+            [cast, Effect::BackedUp { token: 7 }]
+        );
+        assert!(pair.rests() && pair.owner.is_quiet());
+    }
+
+    #[test]
+    fn the_casts_of_a_server_that_has_moved_are_dropped() {
+        let mut pair = Pair::new();
+        pair.change();
+        let (cast, _) = cast(&mut pair, 2);
+        wait(&mut pair, 2);
+        let leaves = pair
+            .owner
+            .engine()
+            .view()
+            .next(&[], None, &[member("a@h").id]);
+        let effects = pair.step(install(&leaves));
+        assert!(effects.contains(&Effect::NotBackedUp { token: 7 }));
+        assert!(!effects.contains(&cast) && pair.owner.is_quiet());
+    }
+
+    #[test]
+    fn the_number_of_handlers_that_wait_is_limited() {
+        let mut pair = Pair::new();
+        pair.change();
+        assert!((0..HANDLERS_MAX).all(|_| cast(&mut pair, 2).1.is_empty()));
+        assert_eq!(
+            cast(&mut pair, 2).1,
+            [Effect::CastsDropped(pair.key.clone())]
+        );
+        assert_eq!(wait(&mut pair, 2), [Effect::NotBackedUp { token: 7 }]);
+        assert_eq!(pair.settle().len(), HANDLERS_MAX);
+    }
+}

@@ -151,3 +151,57 @@ impl Owned {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::view::View;
+    use super::super::tests::{Pair, deliver, install, member};
+    use super::super::{Part, Settings};
+    use super::*;
+
+    #[test]
+    fn a_newcomer_reads_the_frames_that_came_before_its_view() {
+        let (mut pair, new) = (Pair::new(), member("c@h"));
+        let next = pair
+            .owner
+            .engine()
+            .view()
+            .next(&[member("b@h").id], Some(&new), &[]);
+        let mut newcomer = Part::new(
+            new.id.clone(),
+            View::alone(ClusterId(2), new),
+            Settings::default(),
+        );
+        pair.step(install(&next));
+        assert!(deliver(&mut pair.owner, &mut newcomer, pair.lease));
+        assert!(newcomer.engine().record(&pair.key).is_none());
+        newcomer.handle(pair.lease, install(&next));
+        assert!(newcomer.engine().record(&pair.key).is_some());
+    }
+
+    #[test]
+    fn frames_and_their_bytes_are_limited() {
+        for (len, kept) in [(0, FRAMES_MAX), (BYTES_MAX / 3, 2)] {
+            let put = Msg::Put {
+                key: Pair::new().key,
+                gen_: Epoch(1),
+                ver: 1,
+                data: vec![7; len].into(),
+            };
+            let mut early = Early::default();
+            for _ in 0..=FRAMES_MAX {
+                let Ok(()) = early.keep::<Infallible>(Arrived {
+                    from: &member("a@h").id,
+                    cluster: ClusterId(1),
+                    head: Head {
+                        epoch: Epoch(1),
+                        number: 1,
+                        taken: None,
+                    },
+                    messages: [Ok(Read::from(&put))],
+                });
+            }
+            assert_eq!(early.take().len(), kept);
+        }
+    }
+}

@@ -48,6 +48,34 @@ pub enum Read<'a> {
     },
 }
 
+impl<'a> From<&'a Msg> for Read<'a> {
+    /// The message, as its receiver reads it in a frame.
+    fn from(msg: &'a Msg) -> Self {
+        let (Msg::Put {
+            key,
+            gen_,
+            ver,
+            data,
+        }
+        | Msg::Hold {
+            key,
+            gen_,
+            ver,
+            data,
+        }) = msg
+        else {
+            return Self::Other(msg.clone());
+        };
+        let copied = Copied {
+            is_hold: matches!(msg, Msg::Hold { .. }),
+            gen_: *gen_,
+            ver: *ver,
+            data,
+        };
+        Self::Copy(key.borrowed(), copied)
+    }
+}
+
 impl Read<'_> {
     /// The key that the message is about. None if it is about no single key.
     pub fn key(&self) -> Option<KeyRef<'_>> {
@@ -78,6 +106,21 @@ pub trait FrameWriter {
     /// Whether the frame should be sent before more is added.
     fn is_full(&self) -> bool {
         self.len() >= FRAME_BYTES
+    }
+}
+
+/// A frame that is not encoded, for checks. Each message counts as one byte.
+impl FrameWriter for Vec<Msg> {
+    fn push(&mut self, msg: &Msg) {
+        self.push(msg.clone());
+    }
+
+    fn copy(&mut self, key: &Key, copied: Copied<'_>) {
+        self.push(copied.to_msg(key.clone()));
+    }
+
+    fn len(&self) -> usize {
+        self.len()
     }
 }
 

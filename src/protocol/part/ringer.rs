@@ -63,3 +63,48 @@ impl Ringer {
         overdue
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::blob::Blob;
+    use super::super::super::snapshot::Timer;
+    use super::super::tests::{Pair, install, member};
+    use super::super::{Backup, Change, Input, NewTimer};
+    use super::*;
+
+    const DUE: Input = Input::Tick { now_ms: 500 };
+
+    fn timed() -> Pair {
+        let (mut pair, request) = (Pair::new(), requests::plain(Blob::EMPTY));
+        let timer = NewTimer::Is(Some(Box::new(Timer::new(500, 500, Blob::EMPTY))));
+        let mut backup = Backup::read(&[], 1).expect("it is new");
+        let data = backup.write(&request, b"", Change::State(Blob::EMPTY), timer, || 0);
+        pair.call(request, data.expect("it has room"));
+        pair.settle();
+        pair
+    }
+
+    #[test]
+    fn the_call_of_a_timer_is_a_cast() {
+        let mut pair = timed();
+        assert_eq!(pair.tick(), []);
+        let (key, request) = (pair.key.clone(), requests::timer(500));
+        assert_eq!(pair.step(DUE), [Effect::Cast(Cast { key, request })]);
+    }
+
+    #[test]
+    fn after_a_loss_the_part_itself_waits_for_the_call_and_gives_it_up_in_time() {
+        let mut pair = timed();
+        pair.owner.settings.patience_ticks = 3;
+        let (lost, mut again) = (member("b@h").id, member("b@h"));
+        again.id.incarnation += 1;
+        let next = pair.owner.engine().view().next(&[lost], Some(&again), &[]);
+        pair.step(install(&next));
+        for _ in 0..=3 {
+            assert_eq!(pair.step(DUE), []);
+            assert!(!pair.owner.is_quiet());
+        }
+        pair.step(DUE);
+        assert!(pair.owner.is_quiet());
+    }
+}

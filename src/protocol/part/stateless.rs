@@ -58,3 +58,32 @@ impl Stateless {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::blob::Blob;
+    use super::super::requests;
+    use super::super::tests::{GEN, Pair};
+    use super::*;
+
+    #[test]
+    fn a_deleted_server_is_offered_for_rest_until_it_goes_or_has_a_state_again() {
+        for goes in [true, false] {
+            let mut pair = Pair::new();
+            assert_eq!(pair.tick(), []);
+            pair.call(requests::plain(Blob::EMPTY), Some(Blob::from(&[0])));
+            pair.settle();
+            let offer = [Effect::Stateless {
+                key: pair.key.clone(),
+                gen_: GEN,
+            }];
+            assert_eq!(pair.tick(), offer);
+            assert_eq!(pair.tick(), offer);
+            match goes {
+                true => assert!(pair.rests()),
+                false => drop(pair.change()),
+            }
+            assert_eq!(pair.tick(), []);
+        }
+    }
+}

@@ -138,3 +138,48 @@ fn number(key: &Key) -> u64 {
 fn waits_for_keepers(key: &Key, gen_: Epoch, ver: u64, engine: &Engine) -> bool {
     engine.backed_up(key, gen_).is_some_and(|acked| acked < ver)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{Pair, deliver, effects};
+    use super::*;
+
+    fn watched_by(names: &[&str]) -> Pair {
+        let mut pair = Pair::new();
+        for name in names {
+            pair.call(requests::watch(&NodeName::new(*name)), None);
+        }
+        pair
+    }
+
+    #[test]
+    fn each_node_is_told_once_when_the_keepers_have_the_change() {
+        let mut pair = watched_by(&["a@h", "b@h", "b@h"]);
+        for told in [vec![Effect::Changed(pair.key.clone())], vec![]] {
+            assert_eq!(pair.change(), []);
+            assert_eq!(pair.settle(), told);
+            assert_eq!(effects(&mut pair.keeper), told);
+        }
+    }
+
+    #[test]
+    fn a_change_is_told_when_the_keepers_have_it_though_the_server_has_changed_again() {
+        let mut pair = watched_by(&["a@h"]);
+        pair.change();
+        deliver(&mut pair.owner, &mut pair.keeper, pair.lease);
+        pair.change();
+        deliver(&mut pair.keeper, &mut pair.owner, pair.lease);
+        assert!(effects(&mut pair.owner).contains(&Effect::Changed(pair.key)));
+    }
+
+    #[test]
+    fn a_server_stays_awake_until_no_member_asks_any_more() {
+        assert!(watched_by(&["stranger@h"]).rests());
+        let mut pair = watched_by(&["b@h"]);
+        for _ in 0..2 * PERIOD_TICKS {
+            assert!(!pair.rests());
+            pair.tick();
+        }
+        assert!(pair.rests());
+    }
+}
