@@ -61,14 +61,21 @@ const _: () = assert!(WAITING_BYTES_MIN >= PARTS * 4 * VALUE_BYTES_MAX);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
     /// Another version of the protocol.
-    #[error("version {0} instead of {VERSION}: run the same version on every node")]
+    #[error(
+        "it has version {0} of the wire, and this node reads version {VERSION}: run the same release on every node"
+    )]
     Version(u8),
     /// The bytes are no valid encoding.
-    #[error("malformed")]
-    Malformed,
+    #[error("{len} bytes arrived where {expected} was expected")]
+    Malformed { len: usize, expected: &'static str },
     /// A message that only later releases know. Its sender must hear of that.
-    #[error("a later release sent it")]
+    #[error("a message of kind {} arrived, which only later releases know", .0.kind)]
     NotKnown(NotKnown),
+}
+
+fn malformed(bytes: &[u8], expected: &'static str) -> DecodeError {
+    let len = bytes.len();
+    DecodeError::Malformed { len, expected }
 }
 
 /// The beginning of a frame.
@@ -189,8 +196,9 @@ impl Frame {
 /// Reads a frame. Its messages go up to its end, or to the first defect.
 pub(crate) fn read_frame(bytes: &[u8]) -> Result<(ClusterId, Head, Messages<'_>), DecodeError> {
     let mut rest = check_version(bytes)?;
-    let header = growing::next(&mut rest).ok_or(DecodeError::Malformed)?;
-    let header: Header = growing::read(header).map_err(|_| DecodeError::Malformed)?;
+    let header = growing::next(&mut rest).ok_or(malformed(bytes, "a frame with a header"))?;
+    let header: Header =
+        growing::read(header).map_err(|_| malformed(header, "the header of a frame"))?;
     Ok((header.cluster, header.into_head(), Messages { rest }))
 }
 
@@ -202,9 +210,10 @@ pub(crate) struct Messages<'a> {
 
 impl<'a> Messages<'a> {
     fn take(&mut self) -> Result<Read<'a>, DecodeError> {
-        let msg = growing::next(&mut self.rest).ok_or(DecodeError::Malformed)?;
+        let cut_off = malformed(self.rest, "a whole message");
+        let msg = growing::next(&mut self.rest).ok_or(cut_off)?;
         if let [PUT | HOLD, ..] = msg {
-            return read_copy(msg).ok_or(DecodeError::Malformed);
+            return read_copy(msg).ok_or(malformed(msg, "a copy of a server with a valid key"));
         }
         let other_copy = msg.strip_prefix(&[COPY]);
         match read_message(other_copy.unwrap_or(msg)) {
@@ -256,7 +265,7 @@ pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
     let msg = check_version(bytes)?;
     // No view is that large. A list of tiny entries would take many times more memory than its encoding.
     if msg.len() > CONTROL_BYTES_MAX {
-        return Err(DecodeError::Malformed);
+        return Err(malformed(msg, "a message of at most 1 MiB"));
     }
     read_message(msg)
 }
@@ -264,7 +273,7 @@ pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
 fn read_message<'a, M: Deserialize<'a>>(msg: &'a [u8]) -> Result<M, DecodeError> {
     growing::read(msg).map_err(|error| match error {
         growing::Error::NotKnown => DecodeError::NotKnown(NotKnown::of(msg)),
-        growing::Error::Malformed | growing::Error::NoForm => DecodeError::Malformed,
+        growing::Error::Malformed | growing::Error::NoForm => malformed(msg, "a valid message"),
     })
 }
 
@@ -273,7 +282,7 @@ fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => Ok(rest),
         Some((&other, _)) => Err(DecodeError::Version(other)),
-        None => Err(DecodeError::Malformed),
+        None => Err(malformed(bytes, "a version")),
     }
 }
 

@@ -252,7 +252,7 @@ impl Net {
     /// waits for the peer (64 MiB). In the last case the link ends; see [`has_room`](Self::has_room).
     pub(crate) fn send(&self, to: &NodeId, lane: usize, ties: Ties, bytes: Vec<u8>) -> bool {
         if bytes.len() > PAYLOAD_MAX {
-            log::error!(node = %self.hub.name, peer = %to, length = bytes.len(), "the frame is too long to be sent");
+            log::error!(node = %self.hub.name, peer = %to, "a frame of {} bytes is not sent: the limit is {PAYLOAD_MAX}", bytes.len());
             return false;
         }
         self.hub.send(to, lane, ties, bytes)

@@ -40,11 +40,17 @@ pub(super) struct Reader {
 type Arrived = SmallVec<[(usize, Ties, Vec<u8>); 4]>;
 
 /// Why the reader ends the link.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum Impossible {
-    /// No node sends that.
-    Malformed,
-    /// A frame is longer than any may be.
+    #[error("a record arrived that the key of this link does not open")]
+    Record,
+    #[error("{0} bytes arrived where a whole frame of a known form was expected")]
+    Frame(usize),
+    #[error("a frame arrived for lane {lane}, and a link has {lanes} lanes")]
+    Lane { lane: usize, lanes: usize },
+    #[error("a credit of {0} bytes arrived, and a credit has 4")]
+    Credit(usize),
+    #[error("more pieces of a frame arrived than fit into the longest one, {PAYLOAD_MAX} bytes")]
     Oversized,
 }
 
@@ -68,9 +74,12 @@ impl Reader {
         if let Err(impossible) = self.read().await {
             count(match impossible {
                 Impossible::Oversized => &self.hub.tally.oversized,
-                Impossible::Malformed => &self.hub.tally.malformed,
+                Impossible::Record
+                | Impossible::Frame(_)
+                | Impossible::Lane { .. }
+                | Impossible::Credit(_) => &self.hub.tally.malformed,
             });
-            log::warn!(node = %self.hub.name, peer = %self.link.peer_id(), reason = ?impossible, "an impossible frame: the link ends");
+            log::warn!(node = %self.hub.name, peer = %self.link.peer_id(), "{impossible}: the link ends");
         }
     }
 
@@ -115,18 +124,24 @@ impl Reader {
             ..
         } = self;
         let stream = hub.stream_lane();
-        while let Some(mut record) = socket.next().map_err(|_| Impossible::Malformed)? {
+        while let Some(mut record) = socket.next().map_err(|_| Impossible::Record)? {
             while !record.is_empty() {
-                let frame = Frame::read(&mut record).ok_or(Impossible::Malformed)?;
+                let left = record.len();
+                let frame = Frame::read(&mut record).ok_or(Impossible::Frame(left))?;
                 let Frame { lane, form, body } = frame;
-                let large = large.get_mut(lane).ok_or(Impossible::Malformed)?;
+                let lanes = large.len();
+                let large = large
+                    .get_mut(lane)
+                    .ok_or(Impossible::Lane { lane, lanes })?;
                 #[cfg(feature = "ractor_cluster")]
                 if lane == stream {
                     link.stream.take(form, body);
                 }
                 match form {
                     Form::Credit => {
-                        let bytes = body.try_into().map_err(|_| Impossible::Malformed)?;
+                        let bytes = body
+                            .try_into()
+                            .map_err(|_| Impossible::Credit(body.len()))?;
                         link.out.credit(lane, u32::from_be_bytes(bytes) as usize);
                     }
                     _ if lane == stream => {}

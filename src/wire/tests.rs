@@ -95,7 +95,8 @@ fn another_version_is_named() {
         read_control(&[VERSION + 1, 1, 2]).err(),
         Some(DecodeError::Version(VERSION + 1))
     );
-    assert_eq!(read_frame(&[]).err(), Some(DecodeError::Malformed));
+    let said = read_frame(&[]).expect_err("it is empty").to_string();
+    assert_eq!(said, "0 bytes arrived where a version was expected");
 }
 
 #[test]
@@ -113,10 +114,10 @@ fn a_claimed_length_reserves_nothing() {
     bytes.extend_from_slice(&[0xff; 9]);
     bytes.push(0x01);
     let (.., mut read) = read_frame(&bytes).expect("the header is whole");
-    assert_eq!(
+    assert!(matches!(
         read.next().map(Result::err),
-        Some(Some(DecodeError::Malformed))
-    );
+        Some(Some(DecodeError::Malformed { .. }))
+    ));
     assert!(read.next().is_none());
 }
 
