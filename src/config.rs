@@ -38,7 +38,7 @@ pub struct Config {
     /// How to run this node's guardian: a program, which calls [`guardian::watch`](crate::guardian::watch), and its arguments.
     /// Without a guardian, after a crash of this process the others wait until its lease has run out.
     pub guardian: Option<Vec<OsString>>,
-    /// How many backups each actor has, each on another node: 1 to 7. A cluster takes another number over when all its nodes were
+    /// How many backups each server has, each on another node: 1 to 7. A cluster takes another number over when all its nodes were
     /// started with it; the same is true for [`on_possible_loss`](Self::on_possible_loss), and for the lease and the promise in
     /// [`timings`](Self::timings). So restart one node after the other.
     pub backups: usize,
@@ -48,14 +48,14 @@ pub struct Config {
     pub on_possible_loss: OnPossibleLoss,
     /// How long a call waits for its reply. After that, its outcome is unknown.
     pub call_timeout: Duration,
-    /// An actor that gets no call for this long goes to rest: the actor ends, its records stay, and the next request, on any
-    /// node, brings it back. Zero: no actor goes to rest for being idle.
+    /// A server that gets no call for this long goes to rest: the server ends, its records stay, and the next request, on any
+    /// node, brings it back. Zero: no server goes to rest for being idle.
     pub idle: Duration,
-    /// How many actors this node may have, owned or as backups, before it refuses new ones
-    /// ([`CallError::Full`](crate::CallError::Full)). Existing actors go on. Each node decides this for its share of all names.
-    /// So a node that gets all the calls may have this many actors from each node's share.
+    /// How many servers this node may have, owned or as backups, before it refuses new ones
+    /// ([`CallError::Full`](crate::CallError::Full)). Existing servers go on. Each node decides this for its share of all names.
+    /// So a node that gets all the calls may have this many servers from each node's share.
     pub actors_max: usize,
-    /// The most actors that are awake on this node. When there are more, some go to rest early, even if they have not been
+    /// The most servers that are awake on this node. When there are more, some go to rest early, even if they have not been
     /// [`idle`](Self::idle) for long.
     pub awake_max: usize,
     /// The most requests that wait on this node, in equal shares for the parts of the key space. The node's threads may exceed
@@ -72,11 +72,11 @@ pub struct Config {
 /// size.
 pub const WAITING_BYTES_MIN: usize = 64 * 1024 * 1024;
 
-/// What an actor and its record take at least, as `benches/memory.rs` measures it: for the defaults in a container.
+/// What a server and its record take at least, as `benches/memory.rs` measures it: for the defaults in a container.
 const AWAKE_BYTES: usize = 12 * 1024;
 const RECORD_BYTES: usize = 256;
 
-/// The most backups of one actor.
+/// The most backups of one server.
 const BACKUPS_MAX: usize = 7;
 
 impl From<&str> for Config {

@@ -49,7 +49,7 @@ pub enum StartError {
     #[error("timings: {0}")]
     Timings(&'static str),
     /// Too few or too many backups.
-    #[error("an actor has 1 to {0} backups; give another number (Config::backups, --backups)")]
+    #[error("a server has 1 to {0} backups; give another number (Config::backups, --backups)")]
     Backups(usize),
     /// The limit of waiting bytes is too small for the largest call.
     #[error(
@@ -221,7 +221,7 @@ pub enum CallError {
     /// This node leaves or has left. Not carried out; ask another node.
     #[error("this node is leaving; ask another node")]
     Leaving,
-    /// The actor crashed while it handled the call. It goes on with its state from before the call. No copy of the call is
+    /// The server crashed while it handled the call. It goes on with its state from before the call. No copy of the call is
     /// carried out later: a retry with the same request id gets the same report.
     #[error("{0}")]
     Crashed(Crash),
@@ -252,7 +252,7 @@ pub enum CallError {
     /// Too many requests wait already. Not carried out.
     #[error("overloaded, try again: too many requests wait on this node")]
     Overloaded,
-    /// There is no such actor, and the key's home has as many actors as it may have. Existing actors go on. Not carried out.
+    /// There is no such server, and the key's home has as many servers as it may have. Existing servers go on. Not carried out.
     #[error(
         "no room for a new name: the cluster has as many as it may have; delete some, start more nodes, or raise the limit on all"
     )]
@@ -291,7 +291,7 @@ fn names(nodes: &[NodeName]) -> String {
 pub struct Crash {
     /// The server type.
     pub kind: String,
-    /// The actor's key.
+    /// The server's key.
     pub key: String,
     /// The node on which it ran; or the names of both nodes, if their processes ended with the call.
     pub node: String,

@@ -212,7 +212,7 @@ pub struct Context<G> {
     version: Version,
     /// None once the handler has ended.
     calls: Option<Arc<dyn Calls>>,
-    /// The actors that wait for this handler.
+    /// The servers that wait for this handler.
     waiting: Waiting,
     /// Made when the handler asks for the first other server.
     handler: OnceLock<Arc<Handler>>,
@@ -547,7 +547,7 @@ impl<G: GenServer> Server<G> {
         Ok(KeyRef::new(Kind::of(G::NAME), &self.name))
     }
 
-    /// Makes a request. `request` gets the id, and the actors that wait for the answer.
+    /// Makes a request. `request` gets the id, and the servers that wait for the answer.
     fn request(
         &self,
         request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,

@@ -1,7 +1,7 @@
 //! The guardian: a small process beside each node that tells the other members when the node's process has ended.
 //!
 //! A node that falls silent may still live, so the others have to wait until its lease has run out before they hand its
-//! actors to somebody else. If somebody *witnessed* the end of the process, nobody has to wait. The operating system is
+//! servers to somebody else. If somebody *witnessed* the end of the process, nobody has to wait. The operating system is
 //! such a witness, but only on the same machine. A connection that ended, or a new one that is refused, proves nothing
 //! (a firewall does that, too). So each node starts a child process, and gives it a last will: a message (an obituary that
 //! names this one life of the node, proven with the cookie), and the members to send it to.

@@ -1,4 +1,4 @@
-//! The information that a node gives about its cluster and its actors.
+//! The information that a node gives about its cluster and its servers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,10 +56,10 @@ impl ViewInfo {
     }
 }
 
-/// Where an actor and its copies are.
+/// Where a server and its copies are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whereis {
-    /// The node of the actor; none when it is at rest in its keepers.
+    /// The node of the server; none when it is at rest in its keepers.
     pub node: Option<NodeName>,
     /// The nodes of its keepers.
     pub keepers: Vec<NodeName>,
@@ -67,7 +67,7 @@ pub struct Whereis {
     pub version: u64,
 }
 
-/// An actor on this node.
+/// A server on this node.
 #[derive(Clone, Debug)]
 pub struct LocalServer<S> {
     /// Its key.

@@ -1,8 +1,8 @@
 //! Stateful actors whose state survives their node.
 //!
-//! Each key names one actor in the whole cluster, a [`GenServer`] in the sense of Erlang/OTP. The node that is asked first
-//! creates it. Before an actor's reply leaves, *keepers* on other nodes hold the state that the reply comes from. An actor that
-//! crashes is restarted by its supervisor from the backup. After the loss of a node, the next call brings the actor back on the
+//! Each key names one server in the whole cluster, a [`GenServer`] in the sense of Erlang/OTP. The node that is asked first
+//! creates it. Before a server's reply leaves, *keepers* on other nodes hold the state that the reply comes from. A server that
+//! crashes is restarted by its supervisor from the backup. After the loss of a node, the next call brings the server back on the
 //! node that gets the call. A node cut off from the majority does not answer.
 //!
 //! ```text
@@ -12,7 +12,7 @@
 //!   a part of the key space ──(not the owner)── home of the key ──▶ the owner's node
 //!        │ owner
 //!        ▼
-//!   the actor: GenServer::handle_call ──▶ new state ──▶ keepers on other nodes
+//!   the server: GenServer::handle_call ──▶ new state ──▶ keepers on other nodes
 //!                                                           │ all have it, and the lease holds
 //!                                                           ▼
 //!                                                        the reply

@@ -71,13 +71,13 @@ pub struct NodeBuilder {
 type Commands = Arc<dyn Fn(Node, Question) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 impl NodeBuilder {
-    /// Registers a server type, which this node then hosts. Each of its actors gets a ractor actor, supervised by the actor of its
+    /// Registers a server type, which this node then hosts. Each of its servers gets a ractor actor, supervised by the actor of its
     /// part of the key space.
     ///
     /// A node passes calls of all other types on to nodes that host them. So a cluster can have frontends that host nothing. They
     /// keep backups, and vote, like all nodes.
     ///
-    /// The task that calls an idle actor of the same node runs the handler up to its first wait (as a thread pool's *caller
+    /// The task that calls an idle server of the same node runs the handler up to its first wait (as a thread pool's *caller
     /// runs* policy does), so that no other task has to be woken. Up to there the handler sees the caller's task-locals and
     /// tracing span. Tasks of the node run all other calls, many in one. A handler that waits goes on in a task of its own.
     ///
@@ -89,10 +89,10 @@ impl NodeBuilder {
         self.host(Hosted::new(server, false))
     }
 
-    /// Like [`register`](Self::register), but actors of this type share the ractor actor of their part of the key space. Use
-    /// this for very many actors: each takes a tenth of the memory (see [speed](crate::guide::speed)).
+    /// Like [`register`](Self::register), but servers of this type share the ractor actor of their part of the key space. Use
+    /// this for very many servers: each takes a tenth of the memory (see [speed](crate::guide::speed)).
     ///
-    /// The promises are the same, but these actors do not show in ractor. Nodes of one cluster may host the same type in
+    /// The promises are the same, but these servers do not show in ractor. Nodes of one cluster may host the same type in
     /// different ways.
     #[must_use]
     pub fn register_shared<G: GenServer>(self, server: G) -> Self {
@@ -165,8 +165,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Names the zone of the machine that the node runs on, such as a data centre. Each actor has a backup on another machine, and in another
-    /// zone, as long as there is one. For that, some actors have one backup more than [`Config::backups`]. Nodes tell machines apart by
+    /// Names the zone of the machine that the node runs on, such as a data centre. Each server has a backup on another machine, and in another
+    /// zone, as long as there is one. For that, some servers have one backup more than [`Config::backups`]. Nodes tell machines apart by
     /// themselves.
     #[must_use]
     pub fn zone(mut self, name: impl Into<String>) -> Self {
@@ -631,8 +631,14 @@ impl Node {
         self.shared.parts.iter().map(|part| part.load.bytes()).sum()
     }
 
-    /// How many actors this node has, owned or copied; see [`Config::actors_max`].
+    /// The former name of [`server_count`](Self::server_count).
+    #[deprecated(since = "0.2.2", note = "it is called `server_count` now")]
     pub fn actors(&self) -> usize {
+        self.server_count()
+    }
+
+    /// How many servers this node has, owned or copied; see [`Config::actors_max`].
+    pub fn server_count(&self) -> usize {
         let parts = self.shared.parts.iter();
         parts.map(|part| part.servers.load(Ordering::Relaxed)).sum()
     }
@@ -653,7 +659,7 @@ impl Node {
         Server::new(&self.calls, key)
     }
 
-    /// The actors of kind `G` that live on this node, sorted by key. The list is made while the actors work: each one that
+    /// The servers of kind `G` that live on this node, sorted by key. The list is made while the servers work: each one that
     /// lives here all the time is in it once, with its state at the moment when the list reached it.
     ///
     /// # Errors
@@ -661,7 +667,7 @@ impl Node {
     pub async fn local<G: GenServer>(&self) -> Result<Vec<LocalServer<G::State>>, CallError> {
         let _turn = self.shared.listing.lock().await;
         let local = self.list(Kind::of(G::NAME)).await?;
-        // There may be millions of actors: decoding them would block a thread of the runtime.
+        // There may be millions of servers: decoding them would block a thread of the runtime.
         match tokio::task::spawn_blocking(|| read_local::<G>(local)).await {
             Ok(found) => found,
             Err(error) => match error.try_into_panic() {
@@ -671,7 +677,7 @@ impl Node {
         }
     }
 
-    /// Copies all actors of that kind. The caller must hold the `listing` lock meanwhile.
+    /// Copies all servers of that kind. The caller must hold the `listing` lock meanwhile.
     /// Waits until the inside of this node has answered: its membership, and all parts of the key space. No other node is needed for that. A
     /// node that hangs does not answer. So this is what a watchdog should ask.
     pub async fn respond(&self) {
@@ -729,7 +735,7 @@ impl Node {
         Box::pin(pages.try_flatten())
     }
 
-    /// Where the actor `key` of kind `G` is; none if there is no such actor.
+    /// Where the server `key` of kind `G` is; none if there is no such server.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -746,7 +752,7 @@ impl Node {
         }))
     }
 
-    /// Deletes the actor `key` of kind `G`, wherever it is, with its state and all its backups. Returns false if there is none.
+    /// Deletes the server `key` of kind `G`, wherever it is, with its state and all its backups. Returns false if there is none.
     ///
     /// If the outcome is unknown, do not delete again if somebody may write anew meanwhile: the first try may come late, and
     /// delete that. [`Server::delete`] with an [id](Server::with_id) counts once.
@@ -754,16 +760,16 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
-        self.delete_actor(key_of::<G>(key)?).await
+        self.delete_server(key_of::<G>(key)?).await
     }
 
-    async fn delete_actor(&self, key: KeyRef<'_>) -> Result<bool, CallError> {
+    async fn delete_server(&self, key: KeyRef<'_>) -> Result<bool, CallError> {
         let asked = self.calls.ask(key, call::delete(), None)?;
         let outcome = asked.outcome().await?;
         encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Answer)
     }
 
-    /// Kills the actor `key` of kind `G` if it lives on this node, as a crash would. Returns false if it does not. The actor's
+    /// Kills the server `key` of kind `G` if it lives on this node, as a crash would. Returns false if it does not. The server's
     /// supervisor starts it again, and does not wait for a running handler: the handler may go on until its next wait, but its
     /// changes to the state do not count.
     ///
@@ -910,7 +916,7 @@ impl Node {
 fn warn_if_fatal() {
     if cfg!(panic = "abort") {
         warn!(
-            "this program was built with `panic = \"abort\"`: a panic in a handler ends the whole process, and all actors of this \
+            "this program was built with `panic = \"abort\"`: a panic in a handler ends the whole process, and all servers of this \
              node with it; build it with `panic = \"unwind\"`, and only the call fails"
         );
     }
@@ -978,7 +984,7 @@ fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
     Ok(KeyRef::new(Kind::of(G::NAME), name))
 }
 
-/// Decodes the actors that the parts have listed, and sorts them by key.
+/// Decodes the servers that the parts have listed, and sorts them by key.
 fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::State>>, CallError> {
     let mut found = Vec::with_capacity(local.len());
     for (key, data, version, keepers) in local {
@@ -986,7 +992,7 @@ fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::Stat
             continue;
         }
         let snapshot = Snapshot::decode(&data).map_err(CallError::Codec)?;
-        // An actor that was deleted, or of which no call has succeeded, has no state.
+        // A server that was deleted, or of which no call has succeeded, has no state.
         let Some(state) = snapshot.content.state() else {
             continue;
         };

@@ -1,12 +1,12 @@
 //! The policy of a supervisor, in OTP's words: what is restarted, and when.
 //!
-//! If a request crashes its actor, that request is at fault, and the actor restarts at once for all other requests.
-//! Only an actor that cannot start backs off, and no other actor is affected. OTP's supervisor gives up instead, and
+//! If a request crashes its server, that request is at fault, and the server restarts at once for all other requests.
+//! Only a server that cannot start backs off, and no other server is affected. OTP's supervisor gives up instead, and
 //! takes its other children with it.
 
 use std::time::{Duration, Instant};
 
-/// After which exits an actor is restarted.
+/// After which exits a server is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RestartKind {
     /// Every exit.
@@ -14,11 +14,11 @@ pub enum RestartKind {
     Permanent,
     /// Only an abnormal one (a panic, a kill).
     Transient,
-    /// None: the next request starts the actor again.
+    /// None: the next request starts the server again.
     Temporary,
 }
 
-/// When an actor is restarted (strategy one-for-one): at once, unless it failed to start.
+/// When a server is restarted (strategy one-for-one): at once, unless it failed to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
     /// Which exits are followed by a restart.
@@ -50,7 +50,7 @@ pub(crate) enum Verdict {
     Down,
 }
 
-/// How an actor ended.
+/// How a server ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
     /// By itself.
@@ -61,7 +61,7 @@ pub(crate) enum Exit {
     Unfit,
 }
 
-/// The failed starts of one actor in a row.
+/// The failed starts of one server in a row.
 #[derive(Debug)]
 pub(crate) struct FailedStarts {
     count: u32,
@@ -77,7 +77,7 @@ impl FailedStarts {
         }
     }
 
-    /// Records that the actor ended at `now`, and decides what to do.
+    /// Records that the server ended at `now`, and decides what to do.
     pub(crate) fn exited(&mut self, now: Instant, policy: &Restart, exit: Exit) -> Verdict {
         match policy.kind {
             RestartKind::Permanent => {}
@@ -96,7 +96,7 @@ impl FailedStarts {
         Verdict::Again(wait.min(policy.backoff_max))
     }
 
-    /// Whether the actor has started since its last failure. Otherwise it would have failed again by now.
+    /// Whether the server has started since its last failure. Otherwise it would have failed again by now.
     pub(crate) fn are_over(&self, now: Instant, policy: &Restart) -> bool {
         let since = now.saturating_duration_since(self.last);
         self.count == 0 || since > policy.backoff_max * 2

@@ -75,23 +75,23 @@ fn no_item_is_left_in_the_inbox_of_a_part_that_sleeps() {
     });
 }
 
-/// A player is the list of the calls that it handled.
-type Player = Turns<Vec<u8>, u8, ()>;
+/// A server is the list of the calls that it handled.
+type Server = Turns<Vec<u8>, u8, ()>;
 
 /// Runs the queue as a task of the part does.
-fn run(player: &Player) {
-    while let Some((mut handled, call)) = player.next() {
+fn run(server: &Server) {
+    while let Some((mut handled, call)) = server.next() {
         handled.push(call);
-        player.release(handled);
+        server.release(handled);
     }
 }
 
 /// The part queues calls, while a client calls past it. Each call is handled once, those of the part in order.
 #[test]
-fn every_call_of_a_player_is_handled_once_and_in_order() {
+fn every_call_of_a_server_is_handled_once_and_in_order() {
     explore(|| {
-        let player = Arc::new(Player::new(Vec::new()));
-        let of_client = Arc::clone(&player);
+        let server = Arc::new(Server::new(Vec::new()));
+        let of_client = Arc::clone(&server);
         let client = thread::spawn(move || {
             let Some(mut handled) = of_client.take_idle() else {
                 // The client leaves the call to the part.
@@ -104,12 +104,12 @@ fn every_call_of_a_player_is_handled_once_and_in_order() {
             true
         });
         for call in [1, 2] {
-            if player.queue(call) {
-                run(&player);
+            if server.queue(call) {
+                run(&server);
             }
         }
         let was_idle = client.join().expect("it does not panic");
-        let mut handled = player.take_idle().expect("nothing is left to do");
+        let mut handled = server.take_idle().expect("nothing is left to do");
         let of_client = handled.iter().filter(|call| **call == 9).count();
         assert_eq!(of_client, usize::from(was_idle));
         handled.retain(|call| *call != 9);
@@ -117,20 +117,20 @@ fn every_call_of_a_player_is_handled_once_and_in_order() {
     });
 }
 
-/// A player is killed while its handler waits: either the task goes on, or who killed it learns what it did.
+/// A server is killed while its handler waits: either the task goes on, or who killed it learns what it did.
 #[test]
 fn a_handler_that_waits_is_ended_or_goes_on_and_not_both() {
     explore(|| {
-        let player = Arc::new(Player::new(Vec::new()));
-        let handled = player.take_idle().expect("it is idle");
-        let killed = Arc::clone(&player);
+        let server = Arc::new(Server::new(Vec::new()));
+        let handled = server.take_idle().expect("it is idle");
+        let killed = Arc::clone(&server);
         let killer = thread::spawn(move || killed.end().is_some_and(|left| left.waiting.is_some()));
-        let goes_on = player.wait(|| ()) && player.end_wait().is_some();
+        let goes_on = server.wait(|| ()) && server.end_wait().is_some();
         if goes_on {
-            player.release(handled);
+            server.release(handled);
         }
         let given_back = killer.join().expect("it does not panic");
         assert!(!(goes_on && given_back));
-        assert!(player.take_idle().is_none(), "it has ended");
+        assert!(server.take_idle().is_none(), "it has ended");
     });
 }

@@ -16,9 +16,9 @@ use super::load::{Load, Waits};
 
 /// The client that gets an answer.
 pub(crate) enum Port {
-    /// A client that called an actor.
+    /// A client that called a server.
     Call(oneshot::Sender<Answer>, Client),
-    /// A client that asked where an actor is.
+    /// A client that asked where a server is.
     Locate(oneshot::Sender<Result<Option<Located>, Answer>>),
     /// A client that lists keys.
     List(oneshot::Sender<Result<Page, Answer>>),
@@ -151,7 +151,7 @@ impl Ports {
         (token_of(entry.serial, place) == token).then(|| self.entries.remove(place).port)
     }
 
-    /// Advances the clock by one tick. Gives up the clients that have waited too long: those that called an actor have a patience
+    /// Advances the clock by one tick. Gives up the clients that have waited too long: those that called a server have a patience
     /// of their own. Returns the tokens and keys of the calls that the part must cancel.
     pub(super) fn tick(&mut self, patience: Duration) -> Vec<(u64, Key)> {
         let patience = in_ticks(patience);

@@ -1,5 +1,5 @@
-//! The actors whose changes clients of this node wait for. For each of them, one task asks for its version: at once when the
-//! actor's node tells of a change, with each new view, and from time to time.
+//! The servers whose changes clients of this node wait for. For each of them, one task asks for its version: at once when the
+//! server's node tells of a change, with each new view, and from time to time.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -16,20 +16,20 @@ use crate::sync::lock;
 /// The longest time until a version is asked for again.
 pub(super) const ASKED_AGAIN: Duration = Duration::from_millis(ASKED_AGAIN_MS);
 
-/// The actors whose changes clients of this node wait for.
+/// The servers whose changes clients of this node wait for.
 #[derive(Default)]
 pub(crate) struct Changes(Mutex<HashMap<Key, Followed>>);
 
-/// An actor whose version is followed.
+/// A server whose version is followed.
 #[derive(Clone)]
 pub(super) struct Followed {
     version: watch::Sender<Version>,
-    /// Wakes who follows it: the actor has changed.
+    /// Wakes who follows it: the server has changed.
     news: Arc<Notify>,
 }
 
 impl Changes {
-    /// The latest version of an actor that this node has heard of. If nobody has followed the actor so far, `begin` must.
+    /// The latest version of a server that this node has heard of. If nobody has followed the server so far, `begin` must.
     pub(super) fn follow(
         &self,
         key: &Key,
@@ -46,7 +46,7 @@ impl Changes {
         }
     }
 
-    /// The actor's node says that the actor has changed.
+    /// The server's node says that the server has changed.
     pub(super) fn hear(&self, key: &Key) {
         if let Some(followed) = lock(&self.0).get(key) {
             followed.news.notify_one();
@@ -58,12 +58,12 @@ impl Changes {
         lock(&self.0).values().for_each(|it| it.news.notify_one());
     }
 
-    /// Forgets an actor. Whoever waits for its changes hears that the node has stopped.
+    /// Forgets a server. Whoever waits for its changes hears that the node has stopped.
     pub(super) fn end(&self, key: &Key) {
         lock(&self.0).remove(key);
     }
 
-    /// Forgets an actor if nobody waits for its changes any more.
+    /// Forgets a server if nobody waits for its changes any more.
     pub(super) fn is_over(&self, key: &Key) -> bool {
         let mut followed = lock(&self.0);
         let is_over = |it: &Followed| it.version.receiver_count() == 0;
@@ -75,7 +75,7 @@ impl Changes {
 }
 
 impl Followed {
-    /// Notes the version that the actor's node has told.
+    /// Notes the version that the server's node has told.
     pub(super) fn set(&self, now: Version) {
         self.version.send_if_modified(|last| {
             let is_new = now > *last;
@@ -84,7 +84,7 @@ impl Followed {
         });
     }
 
-    /// Waits until it is time to ask again: the actor has changed, or nobody waits for it any more, or `pause` is over.
+    /// Waits until it is time to ask again: the server has changed, or nobody waits for it any more, or `pause` is over.
     pub(super) async fn until_news(&self, pause: Duration) {
         tokio::select! {
             () = self.version.closed() => {}

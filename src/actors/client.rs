@@ -47,7 +47,7 @@ impl Shared {
         Ok(&self.parts[part])
     }
 
-    /// Asks where an actor is. None if there is no such actor.
+    /// Asks where a server is. None if there is no such server.
     pub(crate) async fn locate(&self, key: KeyRef<'_>) -> Result<Option<Located>, CallError> {
         let part = self.part_that_serves(part_of(key))?;
         self.found(part, part.locate(key)).await
@@ -112,7 +112,7 @@ impl Shared {
     }
 }
 
-/// The way from a node's clients to its actors, and to those of other nodes.
+/// The way from a node's clients to its servers, and to those of other nodes.
 pub(crate) struct NodeCalls {
     shared: Arc<Shared>,
     /// Whether handlers call.
@@ -244,7 +244,7 @@ impl Calls for WeakNodeCalls {
     }
 }
 
-/// Asks for the version of an actor again and again, until nobody wants to know it, or the node has stopped.
+/// Asks for the version of a server again and again, until nobody wants to know it, or the node has stopped.
 async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
     while let Some(node) = shared.upgrade() {
         let mut view = node.info.subscribe();
@@ -270,7 +270,7 @@ async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
     }
 }
 
-/// Asks for the version of an actor, and to hear of its next change.
+/// Asks for the version of a server, and to hear of its next change.
 async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     let asked = node
         .calls

@@ -39,7 +39,7 @@ enum Contained {
     Panicked,
 }
 
-/// Runs a future, and turns its panic into a report with the place in the source. `of`: the hash of the actor whose handler it is.
+/// Runs a future, and turns its panic into a report with the place in the source. `of`: the hash of the server whose handler it is.
 pub(super) async fn contained<T>(
     of: Option<u64>,
     future: Pin<&mut impl Future<Output = T>>,
@@ -132,7 +132,7 @@ fn start_dropping() -> Sender<Discarded> {
     sender
 }
 
-/// Installs a hook that keeps the panics of actors for their reports, and passes all others to the hook before it.
+/// Installs a hook that keeps the panics of servers for their reports, and passes all others to the hook before it.
 fn install_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

@@ -62,7 +62,7 @@ pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> 
     lines.extend(losses.filter(|loss| !known.contains(loss)).map(|(_, nodes)| {
         let nodes = names(nodes);
         Line::Trouble(format!(
-            "possible loss: {nodes} vanished at once, and with them whatever had its actor and all its backups there"
+            "possible loss: {nodes} vanished at once, and with them each server that had its owner and all its backups there"
         ))
     }));
     lines.extend(change(&before.info, &now.info));

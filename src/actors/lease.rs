@@ -50,7 +50,7 @@ impl Lease {
     }
 
     /// Whether this node may answer as a member of exactly this view. A lease of a later view or life does not count: a caller
-    /// that has not installed that view yet may have actors that other nodes own by now.
+    /// that has not installed that view yet may have servers that other nodes own by now.
     pub(crate) fn is_valid(&self, cluster: ClusterId, epoch: Epoch) -> bool {
         // The view is checked before and after, so that the end of the lease that is read in between belongs to this view.
         // (While `set` changes the view, the end is 0, and no view comes back.)

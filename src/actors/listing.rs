@@ -1,4 +1,4 @@
-//! Lists the actors that live in a part. There may be so many that clients would have to wait, so the part looks up a few at a
+//! Lists the servers that live in a part. There may be so many that clients would have to wait, so the part looks up a few at a
 //! time, between its rounds.
 
 use tokio::sync::oneshot;
@@ -10,10 +10,10 @@ use crate::protocol::types::{Key, Kind, NodeId};
 /// How many keys are looked up between two rounds.
 const AT_ONCE: usize = 8 * PREFETCHED;
 
-/// An actor on this node: key, state, version, keepers.
+/// A server on this node: key, state, version, keepers.
 pub(crate) type Local = (Key, Blob, u64, Vec<NodeId>);
 
-/// An unfinished list. An actor that lives here all the time from the question to the answer is in it exactly once.
+/// An unfinished list. A server that lives here all the time from the question to the answer is in it exactly once.
 pub(super) struct Listing {
     /// The keys that are still to be looked up.
     keys: std::vec::IntoIter<Key>,
@@ -22,7 +22,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Begins a list of the actors of that kind. Collects all their keys at once.
+    /// Begins a list of the servers of that kind. Collects all their keys at once.
     pub(super) fn begin(engine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
         let keys = engine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
@@ -40,7 +40,7 @@ impl Listing {
         }
         engine.prefetch(self.keys.as_slice().iter().take(AT_ONCE).map(Key::borrowed));
         for key in self.keys.by_ref().take(AT_ONCE) {
-            // The actor may live elsewhere by now.
+            // The server may live elsewhere by now.
             if let Some((_, ver, data)) = engine.owned_state(&key) {
                 let data = data.clone();
                 let keepers = engine.keepers_of(&key).into_iter().flatten().cloned();
@@ -64,7 +64,7 @@ mod tests {
     use crate::protocol::types::{ClusterId, Epoch, Member};
     use crate::protocol::view::View;
 
-    /// A part of `a@h`, in a cluster with `b@h`, that owns the actors of these names.
+    /// A part of `a@h`, in a cluster with `b@h`, that owns the servers of these names.
     fn owner_of(names: &[String]) -> Engine {
         let member = |name: &str| Member::new(NodeId::new(name, 1), name);
         let view = View {

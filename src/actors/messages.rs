@@ -19,14 +19,14 @@ use super::load::Queued;
 
 /// A message to a part of the key space.
 pub(crate) enum ToPart {
-    /// A client calls an actor.
+    /// A client calls a server.
     Call {
         port: Port,
         key: Key,
         request: Request,
         queued: Queued,
     },
-    /// A client asks where an actor is.
+    /// A client asks where a server is.
     Locate {
         port: Port,
         key: Key,
@@ -91,7 +91,7 @@ pub(crate) enum ToPart {
     Quiesce(oneshot::Sender<()>),
     /// The part rejects the calls that have not started, since this node does not serve.
     Refuse,
-    /// Lists the actors of a kind. Only one list is made at a time.
+    /// Lists the servers of a kind. Only one list is made at a time.
     List {
         kind: Kind,
         port: oneshot::Sender<Vec<Local>>,

@@ -34,7 +34,7 @@ use super::residents::Residents;
 pub(crate) struct Home {
     /// Its name, for reports.
     pub(crate) name: NodeName,
-    /// The way to other actors.
+    /// The way to other servers.
     pub(crate) calls: Arc<dyn Calls>,
     /// Where crashes leave files; none if they leave none.
     pub(crate) crashes: Option<PathBuf>,
@@ -54,7 +54,7 @@ pub(crate) struct Limits {
     pub(super) files: Throttle,
     /// Calls that failed, and that nobody waits for.
     pub(super) casts: Throttle,
-    /// Actors that have no place here.
+    /// Servers that have no place here.
     pub(super) refused: Throttle,
 }
 
@@ -91,7 +91,7 @@ impl PartHandle {
         }
     }
 
-    /// Calls an actor. If the actor's server lives here and is idle, it handles the call now, in the client's task: no other task
+    /// Calls a server. If it lives here and is idle, it handles the call now, in the client's task: no other task
     /// has to be woken. Otherwise the call goes into the inbox of the part.
     pub(crate) fn call(
         &self,
@@ -130,7 +130,7 @@ impl PartHandle {
         Ok(Reply::Later(wait))
     }
 
-    /// Asks where an actor is.
+    /// Asks where a server is.
     pub(crate) fn locate(
         &self,
         key: KeyRef<'_>,

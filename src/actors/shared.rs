@@ -35,7 +35,7 @@ pub(crate) const CONTROL_LANE: usize = PARTS;
 
 /// One node.
 pub(crate) struct Shared {
-    /// The way to the actors of this node and of others.
+    /// The way to the servers of this node and of others.
     pub(crate) calls: Arc<dyn Calls>,
     pub(crate) name: NodeName,
     pub(crate) config: Config,
@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     pub(crate) leaving: AtomicBool,
     /// The reason of the first internal failure. It stops the node.
     pub(crate) failure: watch::Sender<Option<String>>,
-    /// Held while the actors of this node are listed. Only one list is made at a time, since a list copies all states.
+    /// Held while the servers of this node are listed. Only one list is made at a time, since a list copies all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
     pub(crate) changes: Changes,
     net: OnceLock<Net>,

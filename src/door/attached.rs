@@ -14,7 +14,7 @@ use crate::net::names::PeerSpec;
 use crate::net::registry::{Entry, Registry};
 use crate::protocol::types::NodeName;
 
-/// The longest answer, in bytes: a list of millions of actors. A longer one is an error for the shell that asked.
+/// The longest answer, in bytes: a list of millions of servers. A longer one is an error for the shell that asked.
 const ANSWER_MAX: u64 = 1 << 30;
 /// How long a node may take to acknowledge a question. A node that takes longer is stopped or hangs, and its shell must
 /// not wait for ever.

@@ -1,4 +1,4 @@
-//! Compares the wall clocks of linked nodes, and tells the log which differ. Timers of actors follow the wall clocks, so somebody has to
+//! Compares the wall clocks of linked nodes, and tells the log which differ. Timers of servers follow the wall clocks, so somebody has to
 //! set them; nothing else needs them to agree.
 //!
 //! ```text
@@ -94,10 +94,10 @@ impl Clocks {
         match news.ahead {
             0 => log::info!(%node, %peer, %theirs, %ours, "the clocks agree again"),
             1.. => {
-                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is ahead of ours: timers of actors come too early or too late; set the clocks")
+                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is ahead of ours: timers of servers come too early or too late; set the clocks")
             }
             _ => {
-                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is behind ours: timers of actors come too early or too late; set the clocks")
+                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is behind ours: timers of servers come too early or too late; set the clocks")
             }
         }
         let answer = Times {

@@ -21,12 +21,15 @@ const COMMANDS: [(&str, &str); 11] = [
         "counters",
         "shows what waits, and what was refused, dropped and linked",
     ),
-    ("servers TYPE", "lists the actors of that type on this node"),
+    (
+        "servers TYPE",
+        "lists the servers of that type on this node",
+    ),
     (
         "whereis TYPE KEY",
-        "tells the nodes of an actor and its keepers",
+        "tells the nodes of a server and its keepers",
     ),
-    ("delete TYPE KEY", "deletes an actor with its state"),
+    ("delete TYPE KEY", "deletes a server with its state"),
     (
         "connect NAME[@HOST[:PORT]]",
         "joins this node and another into one cluster",
@@ -67,7 +70,8 @@ impl Node {
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),
             ["counters"] => {
                 let has = [
-                    ("actors", self.actors()),
+                    // Scripts read this name.
+                    ("actors", self.server_count()),
                     ("waiting_bytes", self.waiting_bytes()),
                 ];
                 let has = has.map(|(name, n)| format!("{name}: {n}"));
@@ -94,15 +98,15 @@ impl Node {
                 let key = KeyRef::new(self.kind(server)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
-                    None => Err(failed("there is no such actor")),
+                    None => Err(failed("there is no such server")),
                 }
             }
             ["delete", server, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(server)?, key);
-                match self.delete_actor(key).await.map_err(failed)? {
+                match self.delete_server(key).await.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
-                    false => Err(failed("there is no such actor")),
+                    false => Err(failed("there is no such server")),
                 }
             }
             ["connect", peer] => done(self.connect(peer).await),

@@ -2,6 +2,8 @@
 //! members (Thaler and Ravishankar, 1998). A join or a loss moves only the keys whose ranks it touches,
 //! about 1/n of them.
 //!
+//! Rule: **Ranking** (placement).
+//!
 //! # Copies do not share a machine
 //!
 //! Of some members, several may run on one machine, or in one zone. Then each next member in the ranking of a key is the one that is

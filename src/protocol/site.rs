@@ -1,4 +1,6 @@
 //! Where nodes run: which of them are lost together, with their machine or their zone.
+//!
+//! Rule: **Sites** (placement).
 
 use std::collections::BTreeSet;
 

@@ -146,7 +146,7 @@ impl Cluster {
     /// are gone when this returns. Does nothing if the node does not run.
     ///
     /// The others take over after less than a second, and calls wait for that long. Before you kill the next node, wait until they are
-    /// [ready](Self::ready): an actor has one backup, unless you configure more.
+    /// [ready](Self::ready): a server has one backup, unless you configure more.
     ///
     /// # Panics
     /// There is no such node.

@@ -307,7 +307,7 @@ pub(crate) enum Level {
     Warn,
     /// Also views and ownerships that change
     Info,
-    /// Also what each actor does
+    /// Also what each player does
     Debug,
     /// Everything
     Trace,

@@ -86,7 +86,7 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         },
         Command::View => Ok(render::lines(&node.view())),
         Command::Counters => Ok(render::counters(
-            node.actors(),
+            node.server_count(),
             node.waiting_bytes(),
             &node.counters(),
         )),

@@ -12,7 +12,7 @@ use statekeeper::{
 };
 use tokio::sync::Mutex;
 
-/// The server type: every player is one actor of it.
+/// The server type: every player is one server of it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Player;
 
@@ -29,7 +29,7 @@ pub(crate) struct State {
 /// A call of a player.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Add that many points. The amount travels as it was typed, so that a bad amount reaches the actor and crashes it there.
+    /// Add that many points. The amount travels as it was typed, so that a bad amount reaches the player and crashes it there.
     Reward(String, ReplyTo<Result<i64, Refused>>),
     /// Tell the points; none if there is no such player.
     Points(ReplyTo<Option<i64>>),

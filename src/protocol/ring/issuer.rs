@@ -1,5 +1,7 @@
 //! The ids that a node gives to the requests that it forwards, and which of them it may still send again.
 //!
+//! Rule: **Ids of nodes** (retries).
+//!
 //! ```text
 //!   an id:  who gave it, 28 bits │ the incarnation of this node, 54 bits │ a count, 46 bits
 //! ```

@@ -1,5 +1,7 @@
 //! The ids of clients whose replies are forgotten. They tell that a late try was carried out, for as long as people retry.
 //!
+//! Rule: **Ids of clients** (retries).
+//!
 //! ```text
 //!   new ids ──▶ open, at most 63 ──▶ closed, the newest batch first ──▶ forgotten, an eighth at a time
 //! ```

@@ -1,0 +1,207 @@
+//! Tests servers that fail, crash or are ended.
+
+use super::*;
+
+#[tokio::test]
+async fn a_panic_ends_one_server_and_no_other() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let (bad, _good) = (bench.server("bad"), bench.server("good"));
+        let _replies = [
+            bench.call("bad", 0),
+            bench.call("good", 2),
+            bench.call("good", 3),
+        ];
+        let heard = bench.hears_of(4).await;
+        assert_eq!(heard, ["bad ended", "bad failed", "good 2", "good 5"]);
+        // Later calls are for the server's successor. The part keeps the call that it wanted to queue, and gets the call of the
+        // client.
+        assert!(!bad.queue(request(4)));
+        let _late = bench.call("bad", 7);
+        assert_eq!(bench.hears().await, "bad was asked 7");
+    }
+}
+
+#[tokio::test]
+async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let server = bench.server("slow");
+        let _reply = bench.call("slow", -10);
+        server.kill();
+        let heard = bench.hears_of(2).await;
+        assert_eq!(heard, ["slow ended", "slow was asked -10"]);
+        // A second kill changes nothing: the part hears only once that the server has ended.
+        server.kill();
+        let _other = bench.server("other");
+        let _reply = bench.call("other", 1);
+        assert_eq!(bench.hears().await, "other 1");
+    }
+}
+
+#[tokio::test]
+async fn one_that_its_part_stops_says_nothing() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let (server, _other) = (bench.server("gone"), bench.server("other"));
+        let _first = bench.call("gone", 1);
+        assert_eq!(bench.hears().await, "gone 1");
+        server.stop();
+        give(&server, request(2));
+        let _reply = bench.call("other", 1);
+        assert_eq!(bench.hears().await, "other 1");
+    }
+}
+
+#[tokio::test]
+async fn where_the_part_has_ended_nobody_waits() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let _server = bench.server("one");
+        bench.part.inbox.close();
+        let Ok(Reply::Later(wait)) = bench.call("one", 1) else {
+            unreachable!("its server is there");
+        };
+        assert!(wait.answer().await.is_none());
+        assert!(matches!(bench.call("nobody", 1), Err(Refused::Closed)));
+        assert_eq!(bench.part.load.clients(), 0);
+    }
+}
+
+/// When the part ends, a handler that waits is dropped, and its client hears that nobody will answer.
+#[tokio::test]
+async fn nobody_goes_on_where_the_part_has_ended() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let _server = bench.server("slow");
+        let Ok(Reply::FromHandler(wait)) = bench.call("slow", -10) else {
+            unreachable!("it waits for a permit");
+        };
+        bench.part.close();
+        assert!(wait.answer().await.is_none());
+        bench.permits.add_permits(1);
+        let is_unused = || bench.permits.available_permits() == 1;
+        until("the handler is dropped without the permit", is_unused).await;
+    }
+}
+
+#[tokio::test]
+async fn an_own_actor_ends_with_its_server() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        bench.server("stopped").stop();
+        bench.server("killed").kill();
+        bench.server("crashed");
+        drop(bench.call("crashed", 0));
+        let heard = bench.hears_of(3).await;
+        assert_eq!(heard, ["crashed ended", "crashed failed", "killed ended"]);
+        let left = || bench.supervisor.get_children().is_empty();
+        until("own actors have ended", left).await;
+    }
+}
+
+/// The last holder of a server drops the user's state, and this may be any task.
+#[tokio::test]
+async fn a_destructor_that_panics_harms_nobody() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let server = Hosted::new(Sulking, is_shared);
+        let server = bench.server_from(&server, "one", (Blob::EMPTY, 0));
+        give(&server, request(5));
+        assert_eq!(bench.hears().await, "one gave 5");
+        assert!(bench.part.residents.remove(server.instance()).is_some());
+        drop(server);
+        all_dropped().await;
+    }
+}
+
+/// Only after an unfit server does the supervisor wait before the next start.
+#[tokio::test]
+async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let server = Hosted::new(Stillborn, is_shared);
+        for (server, is_unfit) in [
+            (bench.server_from(&server, "one", (Blob::EMPTY, 0)), true),
+            (bench.server("one"), false),
+        ] {
+            give(&server, request(0));
+            assert_eq!(bench.hears_of(2).await, ["one ended", "one gave failed"]);
+            assert_eq!(server.instance().is_unfit(), is_unfit);
+        }
+    }
+}
+
+/// A copy of a call may come late, for example because its node sent it twice, or sent it again to another node that has the
+/// server by then.
+#[tokio::test]
+async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
+    for is_shared in WAYS {
+        let bench = Bench::new(is_shared).await;
+        let with_id = |id, number| Request {
+            id: Some(RequestId(id)),
+            ..request(number)
+        };
+        // Each round has the version, the number of the call, and whether 0 no longer panics.
+        let mut data = Blob::EMPTY;
+        let mut came_to = Vec::new();
+        for (ver, number, fixed) in [(0, 0, false), (1, 0, true), (1, 5, true), (2, 0, true)] {
+            bench.is_fixed.store(fixed, Relaxed);
+            let server = bench.server_from(&*bench.sums, "one", (data.clone(), ver));
+            give(&server, with_id(number as u128, number));
+            let ToPart::Ran { ran, .. } = bench.hears_item().await else {
+                unreachable!("it was given a call");
+            };
+            came_to.push(outcome(&ran));
+            if let Ran::Done {
+                data: Some(now), ..
+            } = ran
+            {
+                assert!(now.len() < 9_999, "the report is remembered at full length");
+                data = now;
+            }
+            if !fixed {
+                assert_eq!(bench.hears().await, "one ended");
+            }
+            bench.part.residents.remove(server.instance());
+            server.stop();
+        }
+        assert_eq!(came_to, ["failed", "failed", "5", "failed"]);
+    }
+}
+
+/// A later release has written the call, and this one does not know it.
+#[tokio::test]
+async fn a_timer_that_cannot_be_read_here_stays() {
+    let bench = Bench::new(true).await;
+    let snapshot = |call: &[u8; 1]| {
+        let (due, after, call, ring) = (5, 5, Raw(call), &Ring::default());
+        let content = Content::Timed(Timer::new(due, after, call), Raw(&[7]));
+        SnapshotRef {
+            content,
+            ring,
+            later: &Default::default(),
+        }
+        .encode()
+        .expect("it is written")
+    };
+    let instance = Instance::new(Key::new(Kind(1), "one"), Epoch(1), 0);
+    for (written, ends) in [(&[0xc1], false), (&[3], true)] {
+        let hosting = Arc::new(Hosting::new(Sums {
+            permits: Arc::new(Semaphore::new(0)),
+            is_fixed: Arc::default(),
+        }));
+        let mut server = AwakeServer::new(hosting, snapshot(written), 1);
+        let mut fire = async |now| {
+            let request = requests::timer(now);
+            let served = server.serve(&instance, &bench.part.home, &request);
+            match served.await.ran {
+                Ran::Done { data, .. } => data,
+                Ran::Unknown => unreachable!("it is no retry"),
+            }
+        };
+        assert_eq!(fire(4).await, None);
+        let data = fire(5).await;
+        assert_eq!(data.map(|data| due(&data)), ends.then_some(None));
+    }
+}

@@ -1,0 +1,367 @@
+//! Tests what a ring remembers, and what it may forget.
+
+use super::super::types::NodeId;
+use super::*;
+
+fn id(n: usize) -> RequestId {
+    RequestId(n as u128)
+}
+
+fn reply(n: usize) -> Vec<u8> {
+    n.to_string().into_bytes()
+}
+
+/// A request under an id of a node.
+fn of_node(id: RequestId, span: u16) -> Ids {
+    Ids {
+        id: Some(id),
+        span,
+        ..Ids::default()
+    }
+}
+
+/// A request with the id `once` from its client, which a node may have forwarded under `id`.
+fn of_client(once: RequestId, id: Option<RequestId>) -> Ids {
+    Ids {
+        once: Some(once),
+        id,
+        ..Ids::default()
+    }
+}
+
+impl Ring {
+    fn note(&mut self, id: RequestId, span: u16, reply: &[u8]) {
+        self.remember(of_node(id, span), reply, RING_LEN);
+    }
+
+    /// For how many nodes the latest forgotten id is kept.
+    fn nodes(&self) -> usize {
+        self.past.as_ref().map_or(0, |past| past.of_nodes.len())
+    }
+}
+
+fn filled(count: usize) -> Ring {
+    let mut ring = Ring::default();
+    (0..count).for_each(|n| ring.note(id(n), 0, &reply(n)));
+    ring
+}
+
+fn lookup<'a>(ring: &'a Ring, id: &RequestId) -> Option<&'a [u8]> {
+    match ring.judge(of_node(*id, 0), Planted::NONE) {
+        Known::Replied(reply) => Some(reply),
+        Known::New => None,
+        Known::Forgotten => panic!("{id:?} is forgotten"),
+    }
+}
+
+/// Judges a late copy that is not marked as repeated.
+fn lookup_late(ring: &Ring, id: RequestId) -> Known<'_> {
+    ring.judge(of_node(id, 0), Planted::NONE)
+}
+
+fn again(ring: &Ring, id: RequestId) -> Known<'_> {
+    judged_again(ring, of_node(id, 0))
+}
+
+fn judged_again(ring: &Ring, ids: Ids) -> Known<'_> {
+    let again = true;
+    ring.judge(Ids { again, ..ids }, Planted::NONE)
+}
+
+#[test]
+fn a_remembered_request_gets_its_own_reply() {
+    let ring = filled(3);
+    assert_eq!(lookup(&ring, &id(1)), Some(&*reply(1)));
+    assert_eq!(lookup(&ring, &id(3)), None);
+}
+
+#[test]
+fn the_oldest_is_forgotten_when_the_ring_is_full() {
+    let mut ring = filled(RING_LEN);
+    assert_eq!(lookup(&ring, &id(0)), Some(&*reply(0)));
+    ring.note(id(RING_LEN), 0, &reply(RING_LEN));
+    assert_eq!(ring.len(), RING_LEN);
+    assert_eq!(again(&ring, id(0)), Known::Forgotten);
+    assert_eq!(lookup(&ring, &id(1)), Some(&*reply(1)));
+    assert_eq!(lookup(&ring, &id(RING_LEN)), Some(&*reply(RING_LEN)));
+}
+
+#[test]
+fn an_overfull_ring_of_a_peer_shrinks_to_its_length() {
+    let mut overfull = filled(RING_LEN);
+    overfull.entries.extend_from_within(..);
+    let bytes = postcard::to_stdvec(&overfull).expect("it encodes");
+    let mut ring: Ring = postcard::from_bytes(&bytes).expect("it decodes");
+    ring.note(id(1_000), 0, &reply(1_000));
+    assert_eq!(ring.len(), RING_LEN);
+}
+
+#[test]
+fn entries_are_listed_from_the_oldest_to_the_newest() {
+    let ring = filled(RING_LEN + 2);
+    let ids: Vec<RequestId> = ring.iter().map(|(id, _)| id).collect();
+    assert_eq!(ids, (2..RING_LEN + 2).map(id).collect::<Vec<_>>());
+}
+
+#[test]
+fn an_empty_ring_costs_two_bytes() {
+    let bytes = postcard::to_stdvec(&Ring::default()).expect("it encodes");
+    assert_eq!(bytes.len(), 2);
+    assert!(Ring::default().is_empty());
+}
+
+#[test]
+fn a_ring_that_is_cut_off_is_refused() {
+    let mut ring = filled(2);
+    ring.note(id(2), 0, &[7; 300]);
+    assert_eq!(lookup(&ring, &id(2)), Some(&[7; 300][..]));
+    for cut in 1..ring.entries.len() {
+        let mut short = ring.clone();
+        short.entries.truncate(cut);
+        let bytes = postcard::to_stdvec(&short).expect("it encodes");
+        let read = postcard::from_bytes::<Ring>(&bytes);
+        assert_eq!(read.is_ok(), [20, 40].contains(&cut), "{cut}");
+    }
+}
+
+#[test]
+fn large_replies_are_forgotten_earlier_and_the_ring_says_so() {
+    let mut ring = Ring::default();
+    let large = vec![7; SHORT_REPLY_MAX];
+    for n in 0..4 {
+        ring.note(id(n), 0, &large);
+    }
+    assert_eq!(again(&ring, id(9)), Known::New);
+    ring.note(id(4), 0, &large);
+    assert_eq!(again(&ring, id(0)), Known::Forgotten);
+    assert_eq!(again(&ring, id(9)), Known::New);
+    assert_eq!(ring.len(), 4);
+}
+
+#[test]
+fn a_long_reply_pushes_out_no_short_one_and_only_the_latest_is_remembered() {
+    let mut ring = Ring::default();
+    ring.note(id(0), 0, b"short");
+    for n in 1..4 {
+        let long = vec![n as u8; 16 * RING_BYTES_MAX];
+        let weight = ring.weight_with(long.len());
+        ring.note(id(n), 0, &long);
+        let written = postcard::to_stdvec(&ring).expect("it encodes");
+        assert!(written.len() <= weight && weight < 17 * RING_BYTES_MAX);
+        assert_eq!(again(&ring, id(0)), Known::Replied(b"short"));
+        assert_eq!(again(&ring, id(n)), Known::Replied(&long));
+    }
+    ring.note(id(4), 0, b"short");
+    assert_eq!(ring.len(), 3);
+    assert_eq!(again(&ring, id(2)), Known::Forgotten);
+}
+
+#[test]
+fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_call_failed() {
+    let large = vec![7; SHORT_REPLY_MAX];
+    let issue = |node: &str| Issuer::new(&NodeId::new(node, 1), 2).issue();
+    for forwarded in [None, Some(issue("a@h"))] {
+        let mut ring = Ring::default();
+        ring.remember(of_client(id(0), forwarded), &[0, 5], RING_LEN);
+        ring.remember(of_client(id(1), None), &[1, 5], RING_LEN);
+        for _ in 0..4 {
+            ring.note(issue("b@h"), 1, &large);
+        }
+        let written = postcard::to_stdvec(&ring).expect("it encodes");
+        assert_eq!(postcard::from_bytes(&written), Ok(ring.clone()));
+        // The retry comes from another node, which gives it another id.
+        for (retried, has_failed) in [(0, Some(false)), (1, Some(true)), (2, None)] {
+            let retry = of_client(id(retried), Some(issue("c@h")));
+            let known = has_failed.map_or(Known::New, |_| Known::Forgotten);
+            assert_eq!(ring.judge(retry, Planted::NONE), known);
+            assert_eq!(ring.has_failed(retry), has_failed);
+        }
+    }
+}
+
+#[test]
+fn a_first_try_that_comes_after_a_thousand_others_is_not_carried_out_again() {
+    let mut ring = Ring::default();
+    for n in 0..1_000 {
+        ring.pass(1_000_000 + n as u64);
+        ring.remember(of_client(id(n), None), &reply(n), RING_LEN);
+    }
+    let mut woken = Issuer::new(&NodeId::new("a@h", 1), 2);
+    for n in 0..1_000 {
+        let late = of_client(id(n), Some(woken.issue()));
+        assert_ne!(ring.judge(late, Planted::NONE), Known::New, "{n}");
+    }
+    assert_eq!(ring.len(), RING_LEN);
+}
+
+#[test]
+fn requests_without_a_clients_id_push_out_none() {
+    let mut ring = Ring::default();
+    let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
+    let first = of_client(id(1), None);
+    ring.remember(first, b"first", RING_LEN);
+    (0..3 * RING_LEN).for_each(|_| ring.note(issuer.issue(), 0, b""));
+    assert_eq!(ring.judge(first, Planted::NONE), Known::Replied(b"first"));
+    assert_eq!(ring.len(), RING_LEN + 1);
+    assert!(!ring.is_aging(), "nothing here has to be told the time");
+}
+
+/// A view changes while requests are under way, and their nodes send them again.
+#[test]
+fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
+    let [mut a, mut b] = ["a@h", "b@h"].map(|name| Issuer::new(&NodeId::new(name, 1), 2));
+    let mut ring = Ring::default();
+    let heard = a.issue();
+    ring.note(heard, 1, b"heard");
+    a.close(heard);
+    for n in 0..3 * RING_LEN {
+        let of_b = (n % 2 == 0).then(|| b.issue());
+        ring.remember(of_client(id(n), of_b), &reply(n), RING_LEN);
+    }
+    let (of_a, of_b) = (a.issue(), b.issue());
+    for never_ran in [
+        of_node(of_a, 1),
+        of_node(of_b, 1),
+        of_client(id(1_000), Some(of_a)),
+    ] {
+        assert_eq!(judged_again(&ring, never_ran), Known::New);
+    }
+    // These requests were, so they are not carried out twice.
+    assert_eq!(lookup_late(&ring, heard), Known::Replied(b"heard"));
+    let first_of_b = RequestId(of_b.0 - 3 * RING_LEN as u128 / 2);
+    let ran = of_client(id(0), Some(first_of_b));
+    assert_eq!(judged_again(&ring, ran), Known::Forgotten);
+    // The node that sends this request handled it before, and so gave it no id.
+    assert_eq!(
+        judged_again(&ring, of_client(id(0), None)),
+        Known::Forgotten
+    );
+}
+
+#[test]
+fn a_later_life_of_a_node_goes_on_with_later_ids() {
+    let [mut before, mut after] = [1, 2].map(|life| Issuer::new(&NodeId::new("a@h", life), 2));
+    let mut ring = Ring::default();
+    // More ids than there are microseconds between the two lives, as after a clock was set back.
+    for _ in 0..10_000 {
+        ring.note(before.issue(), 0, b"before");
+    }
+    assert_eq!(again(&ring, after.issue()), Known::New);
+    assert_eq!(ring.nodes(), 1);
+}
+
+#[test]
+fn the_latest_forgotten_ids_of_a_bounded_number_of_nodes_are_kept() {
+    let mut ring = Ring::default();
+    let nodes = 0..=FORGOTTEN_MAX;
+    let mut ids = nodes.map(|n| Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue());
+    let first = ids.next().expect("there are many");
+    ring.remember(of_node(first, 1), b"", 1);
+    let last = ids
+        .inspect(|id| ring.remember(of_node(*id, 1), b"", 1))
+        .last();
+    assert_eq!(ring.nodes(), FORGOTTEN_MAX);
+    assert_eq!(again(&ring, first), Known::Forgotten);
+    assert_eq!(
+        again(&ring, last.expect("there are many")),
+        Known::Replied(b"")
+    );
+    let stranger = Issuer::new(&NodeId::new("x@h", 1), 2).issue();
+    assert_eq!(again(&ring, stranger), Known::Forgotten, "nobody can tell");
+}
+
+/// An issuer with three open ids, and a ring that has their replies.
+fn three() -> (Issuer, [RequestId; 3], Ring) {
+    let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
+    let mut ring = Ring::default();
+    let ids = [0, 1, 2].map(|n| {
+        let id = issuer.issue();
+        ring.note(id, issuer.span(id, Planted::NONE), &reply(n));
+        id
+    });
+    (issuer, ids, ring)
+}
+
+#[test]
+fn what_was_heard_is_forgotten_and_never_carried_out_again() {
+    let (mut issuer, [first, second, third], mut ring) = three();
+    assert_eq!(ring.len(), 3);
+    issuer.close(first);
+    issuer.close(third);
+    let fourth = issuer.issue();
+    let span = issuer.span(fourth, Planted::NONE);
+    assert_eq!(span, 3, "the second is open");
+    ring.note(fourth, span, &reply(3));
+    assert_eq!(again(&ring, first), Known::Forgotten);
+    for (n, id) in [(1, second), (2, third), (3, fourth)] {
+        assert_eq!(again(&ring, id), Known::Replied(&reply(n)));
+    }
+    let fifth = issuer.issue();
+    assert_eq!(again(&ring, fifth), Known::New, "no reply was lost");
+    assert_eq!(lookup_late(&ring, first), Known::Forgotten);
+}
+
+#[test]
+fn what_one_has_heard_says_nothing_of_what_others_ask() {
+    let (mut issuer, ids, mut ring) = three();
+    let mut other = Issuer::new(&NodeId::new("b@h", 1), 2);
+    let same_node = Issuer::new(&NodeId::new("a@h", 1), 3).issue();
+    let (theirs, clients) = (other.issue(), of_client(id(7), None));
+    for id in [theirs, same_node] {
+        ring.note(id, 0, b"other");
+    }
+    ring.remember(clients, b"other", RING_LEN);
+    ids.into_iter().for_each(|id| issuer.close(id));
+    let latest = issuer.issue();
+    ring.note(latest, issuer.span(latest, Planted::NONE), b"latest");
+    assert_eq!(ring.len(), 4);
+    for ids in [of_node(theirs, 0), of_node(same_node, 0), clients] {
+        assert_eq!(ring.judge(ids, Planted::NONE), Known::Replied(b"other"));
+    }
+    assert_eq!(again(&ring, other.issue()), Known::New);
+    assert_eq!(issuer.span(theirs, Planted::NONE), 0);
+    issuer.close(theirs);
+    assert_eq!(issuer.open().collect::<Vec<_>>(), [latest]);
+}
+
+#[test]
+fn an_id_that_is_open_for_very_long_says_nothing_rather_than_something_wrong() {
+    let (mut issuer, [first, ..], mut ring) = three();
+    let last = (0..usize::from(u16::MAX)).map(|_| issuer.issue()).last();
+    let last = last.expect("many");
+    assert_eq!(issuer.span(last, Planted::NONE), 0);
+    ring.note(last, 0, b"late");
+    assert_eq!(lookup(&ring, &first), Some(&*reply(0)));
+}
+
+#[test]
+fn a_span_that_a_peer_makes_up_forgets_at_most_replies() {
+    let (_, [first, ..], mut ring) = three();
+    for span in [1, u16::MAX] {
+        ring.note(RequestId(u128::MAX), span, b"made up");
+        ring.note(RequestId(first.0 - 1), span, b"made up");
+    }
+    assert!(ring.len() <= RING_LEN);
+}
+
+#[test]
+fn a_reply_of_any_length_is_read_back() {
+    for length in [254, 255, 256] {
+        let mut ring = Ring::default();
+        let long = vec![7; length];
+        ring.note(id(0), 0, &long);
+        ring.note(id(1), 0, b"next");
+        assert_eq!(lookup(&ring, &id(0)), Some(&*long));
+        assert_eq!(lookup(&ring, &id(1)), Some(&b"next"[..]));
+    }
+}
+
+#[test]
+fn no_more_forgotten_ids_are_kept_than_there_may_be() {
+    let mut ring = Ring::default();
+    for n in 0..FORGOTTEN_MAX + 2 {
+        let issued = Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue();
+        ring.remember(of_node(issued, 1), b"", 1);
+    }
+    assert_eq!(ring.nodes(), FORGOTTEN_MAX);
+}
