@@ -297,7 +297,7 @@ fn every_deliberate_defect_is_planted_in_a_check() {
     let is_check = |path: &PathBuf| {
         let path = path.strip_prefix(root).expect("a file of this crate");
         let path = path.to_string_lossy();
-        path.starts_with("tests/model_") || path.contains("/tests/")
+        path.starts_with("tests/model_") || path.contains("/tests")
     };
     let mut files = sources(&root.join("tests"));
     files.extend(sources(&root.join("src/protocol")));

@@ -14,7 +14,7 @@ use crate::log::repeats::Repeats;
 use crate::log::unlinked::{self, Reason, Why};
 use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
-use crate::net::incarnation::is_credible;
+use crate::net::incarnation::{self, is_credible};
 use crate::net::registry::Claim;
 use crate::protocol::PARTS;
 use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status};
@@ -169,7 +169,11 @@ impl MembersActor {
             ToMembers::Stale { known } => self.step(s, Input::Stale { known }),
             ToMembers::Control { from, bytes } => match wire::read_control(&bytes) {
                 Ok(Msg::Refused(Refusal::Evicted { known })) if !is_credible(known) => {
-                    self.shared.refused(&from, "a life that is known was begun");
+                    let reason = format!(
+                        "a refusal names incarnation {known} of this node, which lies in the future; expected at most {}",
+                        incarnation::latest()
+                    );
+                    self.shared.refused(&from, &reason);
                 }
                 Ok(msg) => {
                     match &msg {
@@ -302,13 +306,6 @@ impl MembersActor {
                 Effect::Install(view) => self.install(s, view),
                 Effect::Lease { until } => {
                     let view = s.machine.view();
-                    // A node that is alone answers nobody: it has no keepers, and one of its parts may not have heard yet that
-                    // the life before is over.
-                    let until = if view.members.len() == 1 {
-                        Millis(0)
-                    } else {
-                        until
-                    };
                     let had = self.shared.lease.is_valid_in(view);
                     self.shared.lease.set(view, until);
                     if !had && self.shared.lease.is_valid_in(view) {
@@ -355,7 +352,7 @@ impl MembersActor {
                         let _ = port.send(result);
                     }
                 }
-                Effect::Refused { from, rule } => self.shared.refused(&from, rule),
+                Effect::Refused { from, reason } => self.shared.refused(&from, &reason),
                 Effect::Founded { former: None } => {
                     info!(target: journal::TARGET, node = %self.shared.name,
                         "founds a cluster, which begins empty");

@@ -19,7 +19,7 @@ pub(crate) fn now() -> u64 {
 }
 
 /// The greatest number that we believe now.
-pub(super) fn latest() -> u64 {
+pub(crate) fn latest() -> u64 {
     now().saturating_add(micros(AHEAD_MAX))
 }
 

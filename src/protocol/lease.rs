@@ -11,6 +11,10 @@
 //!
 //! A pong may leave late: the promise begins when it leaves, and it still counts from when the ping was sent. So a node answers with
 //! its own next heartbeat, which halves the number of messages, unless the pinger needs the pong earlier.
+//!
+//! Rule: **Lease** (lease).
+//!
+//! [`Lease`] owns the pongs and the promises of each member. It touches nothing else.
 
 use std::collections::BTreeMap;
 

@@ -162,9 +162,9 @@ impl Cluster {
                 self.books.losses.left(&id, handed_over);
                 self.after(0, Event::Depart(p));
             }
-            members::Effect::Refused { from, rule } => {
+            members::Effect::Refused { from, reason } => {
                 self.books
-                    .violate(format!("{from} is not believed: {rule}"));
+                    .violate(format!("{from} is not believed: {reason}"));
             }
             members::Effect::PossibleLoss { epoch, nodes } => {
                 let id = process.id().clone();

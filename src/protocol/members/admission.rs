@@ -4,107 +4,171 @@
 //! would be voted out again, after a pause for everybody. A member that this node does not hear is not waited for: it is about to be
 //! voted out itself. The same rule keeps a node away that was voted out for a broken link, until the link exists again. Members that
 //! a candidate has not met hear of it from this node, and dial it: it may be that only they can.
+//!
+//! Rule: **Admission** (founding).
+//!
+//! [`Admission`] owns the queue. It reads the facts, the health of the members, and the contacts.
 
 use std::collections::BTreeSet;
 
-use super::contacts::Role;
-use super::sound::{INCARNATION_MAX, VIEW_MAX};
-use super::{Candidate, Effect, LINKS_MAX, Members, Msg, QUEUE_MAX, Refusal, refused, send};
+use super::contacts::Contacts;
+use super::facts::Facts;
+use super::health::Health;
+use super::interface::{Effect, send};
+use super::messages::{Msg, Refusal, Role};
+use super::sound::{LINKS_MAX, VIEW_MAX};
 use crate::protocol::defect::Defect;
-use crate::protocol::types::{Epoch, Member, NodeId, NodeName};
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 
-impl Members {
+/// The most joiners in the queue. Further ones are not queued, and ask again.
+const QUEUE_MAX: usize = 64;
+
+/// For how many heartbeats a candidate stays in the queue without asking again.
+const QUEUE_HEARTBEATS: u64 = 5;
+
+/// The nodes that have asked this one to admit them, one life per name.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Admission {
+    queue: Vec<Candidate>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Candidate {
+    member: Member,
+    /// The nodes that it is linked to.
+    met: Vec<NodeId>,
+    asked: Millis,
+}
+
+impl Admission {
+    /// Queues or refuses a node that asks to be admitted. It is linked to the nodes in `met`.
     pub(super) fn on_join(
         &mut self,
-        from: &NodeId,
-        mut candidate: Candidate,
+        facts: &Facts,
+        health: &Health,
+        contacts: &Contacts,
+        member: Member,
+        mut met: Vec<NodeId>,
         out: &mut Vec<Effect>,
     ) {
-        // No honest node has more links, and the members come first among those that count.
-        candidate.met.truncate(LINKS_MAX);
-        let member = &candidate.member;
-        if member.id != *from || from.incarnation > INCARNATION_MAX {
-            return out.push(refused(
-                from,
-                "a node asks for its own life, which can be exceeded",
-            ));
+        let id = &member.id;
+        if facts.view.contains(id) {
+            return out.push(facts.view_is(id, Epoch(0))); // the decision got lost
         }
-        if self.view.contains(from) {
-            return out.push(self.view_is(from, Epoch(0))); // the decision got lost
+        if let Some(refusal) = refusal(facts, health, contacts, &member) {
+            return out.push(send(id, Msg::Refused(refusal)));
         }
-        if let Some(refusal) = self.refusal(member) {
-            return out.push(send(from, Msg::Refused(refusal)));
+        let is_other = |c: &Candidate| c.member.id.name != id.name;
+        self.queue.retain(|c| is_other(c) || c.member.id > *id);
+        if self.queue.len() < QUEUE_MAX && self.queue.iter().all(is_other) {
+            // No honest node has more links, and the members come first among those that count.
+            met.truncate(LINKS_MAX);
+            let asked = facts.now;
+            self.queue.push(Candidate { member, met, asked });
         }
-        self.queue
-            .retain(|c| c.member.id.name != from.name || c.member.id > *from);
-        if self.queue.len() < QUEUE_MAX && self.queue.iter().all(|c| c.member.id.name != from.name)
-        {
-            self.queue.push(candidate);
-        }
+    }
+
+    pub(super) fn on_link_down(&mut self, peer: &NodeId) {
+        self.queue.retain(|c| c.member.id != *peer);
+    }
+
+    /// Drops the candidates that have stopped asking.
+    pub(super) fn drop_silent(&mut self, facts: &Facts) {
+        let patience = facts.heartbeats(QUEUE_HEARTBEATS);
+        self.queue.retain(|c| facts.now - c.asked < patience);
+    }
+
+    /// Shows the view just installed to the candidates that it admits. A joiner hears of it only from a node that is linked to it.
+    pub(super) fn install(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
+        let is_admitted = |c: &mut Candidate| facts.view.contains(&c.member.id);
+        let admitted = self.queue.extract_if(.., is_admitted);
+        out.extend(admitted.map(|c| facts.view_is(&c.member.id, Epoch(0))));
     }
 
     /// The joiner to admit next: one per view, and only when all copies of the view are in place. A sole active member can
     /// make no copies, so it does not wait for them.
-    pub(super) fn next_joiner(&self) -> Option<&Member> {
-        let settled = self.synced || self.view.active().count() <= 1;
+    pub(super) fn next_joiner(
+        &self,
+        facts: &Facts,
+        health: &Health,
+        refuses_loss: bool,
+    ) -> Option<&Member> {
+        let settled = facts.synced || facts.view.active().count() <= 1;
         // A newcomer would not know of a loss that an operator must accept first, and would answer clients.
         if !settled
-            || self.refusing.is_some()
-            || self.role != Role::Member
-            || self.view.members.len() >= VIEW_MAX
+            || refuses_loss
+            || facts.role != Role::Member
+            || facts.view.members.len() >= VIEW_MAX
         {
             return None;
         }
-        let next = self.queue.iter().find(|c| self.is_admissible(c));
+        let next = self.queue.iter().find(|c| c.is_admissible(facts, health));
         next.map(|c| &c.member)
     }
 
-    pub(super) fn is_admissible(&self, candidate: &Candidate) -> bool {
-        let joiner = &candidate.member;
-        let free = self
-            .view
-            .named(&joiner.id.name)
-            .is_none_or(|old| self.dead.contains(&old.id));
-        let reached = self.unmet_by(candidate).next().is_none();
-        free && self.links.contains_key(&joiner.id)
-            && (reached || self.planted.has(Defect::UnmetAdmitted))
-    }
-
-    /// The members that this node hears, and that are not linked to the candidate.
-    fn unmet_by(&self, candidate: &Candidate) -> impl Iterator<Item = &NodeId> {
-        let others = self.health.keys();
-        let heard = others.filter(|id| !self.dead.contains(id) && !self.suspected(id));
-        heard.filter(|id| !candidate.met.contains(id))
+    /// Whether a candidate waits that all members can reach, and whose name is free.
+    pub(super) fn has_admissible(&self, facts: &Facts, health: &Health) -> bool {
+        self.queue.iter().any(|c| c.is_admissible(facts, health))
     }
 
     /// The names of the members that a waiting node has not met.
-    pub(super) fn unmet_by_joiner(&self, joiner: &NodeId) -> Vec<NodeName> {
+    pub(super) fn unmet_by(
+        &self,
+        facts: &Facts,
+        health: &Health,
+        joiner: &NodeId,
+    ) -> Vec<NodeName> {
         let candidate = self.queue.iter().find(|c| c.member.id == *joiner);
-        let unmet = candidate.into_iter().flat_map(|c| self.unmet_by(c));
+        let unmet = candidate.into_iter().flat_map(|c| c.unmet(facts, health));
         unmet.map(|id| id.name.clone()).collect()
     }
 
     /// The members that have to hear of a candidate, so that they dial it.
-    pub(super) fn unmet(&self) -> BTreeSet<&NodeId> {
+    pub(super) fn unmet<'a>(&self, facts: &'a Facts, health: &Health) -> BTreeSet<&'a NodeId> {
         let waiting = self.queue.iter();
-        waiting
-            .flat_map(|candidate| self.unmet_by(candidate))
-            .collect()
-    }
-
-    fn refusal(&self, joiner: &Member) -> Option<Refusal> {
-        let name = &joiner.id.name;
-        let living = |m: &&Member| !self.dead.contains(&m.id) && !self.suspected(&m.id);
-        let old = self.view.named(name);
-        if old
-            .filter(living)
-            .is_some_and(|old| old.addr != joiner.addr)
-        {
-            return Some(Refusal::NameInUse);
-        }
-        let in_view = old.map(|m| m.id.incarnation);
-        let known = in_view.max(self.everybody.last_over(name))?;
-        let over = joiner.id.incarnation <= known && !self.planted.has(Defect::Readmit);
-        over.then_some(Refusal::Evicted { known })
+        waiting.flat_map(|c| c.unmet(facts, health)).collect()
     }
 }
+
+impl Candidate {
+    fn is_admissible(&self, facts: &Facts, health: &Health) -> bool {
+        let joiner = &self.member;
+        let free = facts
+            .view
+            .named(&joiner.id.name)
+            .is_none_or(|old| facts.dead.contains(&old.id));
+        let reached = self.unmet(facts, health).next().is_none();
+        free && facts.links.contains(&joiner.id)
+            && (reached || facts.planted.has(Defect::UnmetAdmitted))
+    }
+
+    /// The members that this node hears, and that are not linked to the candidate.
+    fn unmet<'a>(&self, facts: &'a Facts, health: &Health) -> impl Iterator<Item = &'a NodeId> {
+        let others = facts.view.ids().filter(|id| **id != facts.me.id);
+        others.filter(|id| health.seems_alive(facts, id) && !self.met.contains(id))
+    }
+}
+
+fn refusal(
+    facts: &Facts,
+    health: &Health,
+    contacts: &Contacts,
+    joiner: &Member,
+) -> Option<Refusal> {
+    let name = &joiner.id.name;
+    let living = |m: &&Member| health.seems_alive(facts, &m.id);
+    let old = facts.view.named(name);
+    if old
+        .filter(living)
+        .is_some_and(|old| old.addr != joiner.addr)
+    {
+        return Some(Refusal::NameInUse);
+    }
+    let in_view = old.map(|m| m.id.incarnation);
+    let known = in_view.max(contacts.last_over(name))?;
+    let over = joiner.id.incarnation <= known && !facts.planted.has(Defect::Readmit);
+    over.then_some(Refusal::Evicted { known })
+}
+
+#[cfg(test)]
+mod tests;

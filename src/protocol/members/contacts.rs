@@ -1,141 +1,88 @@
-//! The nodes that this one knows by name, and what they say of themselves.
+//! Keeps the nodes that this one knows by name, dials them, and forgets those that nobody needs to wait for.
+//!
+//! Rule: **Names** (founding).
+//!
+//! [`Contacts`] owns the names, and the mark of this node's own cluster; both outlast a life. It reads the facts and the greetings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
+use super::facts::Facts;
+use super::greetings::Greetings;
+use super::interface::{Effect, Memory};
+use super::messages::{Greeting, Role};
 use super::sound::VIEW_MAX;
-use crate::protocol::growing;
-use crate::protocol::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
+use crate::protocol::types::{Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
+/// The incarnation of a node that stands on a list, and that nobody has met. No life has this number.
+pub(super) const NEVER_MET: u64 = 0;
 /// The most names that a node remembers. It does not wait for further ones.
 pub(super) const NAMES_MAX: usize = VIEW_MAX;
+
 /// At this limit, the node drops the forgotten name with the lowest incarnation, which then is a name like any other again.
 const FORGOTTEN_MAX: usize = 256;
 
-/// Whether a node is in a cluster, or has asked to be admitted to one.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Role {
-    /// It is in no cluster, and has asked nobody to admit it.
-    Looks,
-    /// It has asked that node to admit it. One life asks one node only.
-    Follows(NodeId),
-    /// It is in a cluster.
-    Member,
-}
+/// The longest pause, in heartbeats, before a node that does not answer is dialled again.
+pub(super) const PAUSE_HEARTBEATS: u64 = 4;
 
-/// A node's account of itself, for every linked node that shares no view with it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Greeting {
-    /// Grows with each change, so that an outdated greeting is dropped.
-    pub serial: u64,
-    /// The role of the sender.
-    pub role: Role,
-    /// The sender's view, if it is a member.
-    pub view: Option<View>,
-    /// The latest view that the sender has heard of.
-    pub latest: Option<Mark>,
-    /// Whether the sender would found a cluster, or go on with its own, if everybody followed it.
-    pub leads: bool,
-    /// The number of the sender's invitation, greater each time; 0 while a node is missing.
-    pub invites: u64,
-    /// The last invitation that the sender has seen of each of its peers.
-    pub seen: Vec<(NodeId, u64)>,
-    /// All nodes that the sender knows by name, in their last known lives.
-    pub known: Vec<Member>,
-    /// Lives that an operator has declared gone for good.
-    pub forgotten: Vec<NodeId>,
-    /// The nodes that belong to the sender's cluster: an operator has told it to connect to them, or they were members, and did
-    /// not leave for good.
-    pub wants: Vec<NodeName>,
-    /// The sender answers nobody until an operator accepts the loss of that epoch.
-    pub refuses: Option<Epoch>,
-    /// The names that an operator has given to the sender. A node of release 0.2.0 does not say which ones these are.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub listed: Option<Vec<NodeName>>,
-}
-
-/// The part of a node's knowledge that outlives its process, so that the next one finds the cluster again.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Memory {
-    /// The latest view that the node was in, or had heard of.
-    pub latest: Option<Mark>,
-    /// The nodes to ask.
-    pub known: Vec<Member>,
-}
-
-/// Another node of this machine, known from the file that has its [`Memory`]. Its process locks the file while it runs.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Neighbour {
-    /// Its last life, and the address where this life listens or listened.
-    pub member: Member,
-    /// Whether its process may run: the lock on its file does not prove that it has ended.
-    pub runs: bool,
-    /// The cluster that its file names.
-    pub cluster: Option<ClusterId>,
-    /// Whether this node was told to connect to it.
-    pub listed: bool,
-}
+/// For how long a member remembers a node that was here and cannot be reached any more. When the node is back after that, it finds the
+/// cluster like a new one, since it dials the others itself.
+const ABSENCE: Millis = Millis(10 * 60 * 1_000);
 
 /// The nodes that this one knows by name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Everybody {
-    pub(super) contacts: BTreeMap<NodeName, Contact>,
+pub(super) struct Contacts {
+    contacts: BTreeMap<NodeName, Contact>,
     /// Listed names whose nodes use other names themselves, and when each is looked up next: a service has one name for all its nodes.
     /// At [`NAMES_MAX`] the map is cleared, and fills again.
-    pub(super) aliases: BTreeMap<NodeName, Millis>,
+    aliases: BTreeMap<NodeName, Millis>,
+    /// The latest view that this node was in or, while it is no member, has heard of.
+    latest: Option<Mark>,
     /// The names in the last view of this node's own cluster.
-    pub(super) fellows: BTreeSet<NodeName>,
+    fellows: BTreeSet<NodeName>,
     /// The last life of each name that was forgotten.
-    pub(super) forgotten: BTreeMap<NodeName, u64>,
+    forgotten: BTreeMap<NodeName, u64>,
     /// Names of this machine, and whether their processes run.
-    pub(super) neighbours: BTreeMap<NodeName, bool>,
-    /// The last greeting of each linked node.
-    pub(super) greetings: BTreeMap<NodeId, Greeting>,
-    /// The linked nodes whose greeting is not believed, since they belong to another cluster.
-    pub(super) doubted: BTreeSet<NodeId>,
-    /// When each linked node that shares no view with this one was last heard.
-    pub(super) heard: BTreeMap<NodeId, Millis>,
-    /// The last invitation of each linked node.
-    pub(super) seen: BTreeMap<NodeId, u64>,
-    pub(super) invitation: Option<Invitation>,
-    pub(super) invitations: u64,
-    /// The greeting as last sent.
-    pub(super) told: Option<Greeting>,
-    /// The serial of the last greeting that was sent to each linked node.
-    pub(super) heard_by: BTreeMap<NodeId, u64>,
+    neighbours: BTreeMap<NodeName, bool>,
+    /// The time that was configured in the place of [`ABSENCE`].
+    absence: Option<Millis>,
 }
 
 /// How to reach a node by name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Contact {
-    pub(super) member: Member,
+struct Contact {
+    member: Member,
     /// Whether an operator has named it to this node: in its list, or in a `connect`.
-    pub(super) listed: bool,
+    listed: bool,
     /// Whether it was found behind an alias. The platform that runs a service may replace each of its nodes by one of another name.
-    pub(super) found: bool,
+    found: bool,
     /// Since when it is out of reach.
-    pub(super) since: Millis,
+    since: Millis,
     /// When this node dials it next.
-    pub(super) next: Millis,
+    next: Millis,
     /// Whether nobody listened there when it was last dialled.
-    pub(super) refused: bool,
+    refused: bool,
     /// The latest of its lives that has ceased to be a member.
-    pub(super) over: Option<u64>,
+    over: Option<u64>,
     /// The latest of its lives that has not left for good, as far as this node can tell.
-    pub(super) returns: Option<u64>,
+    returns: Option<u64>,
 }
 
-/// The second question of a leader.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Invitation {
-    pub(super) number: u64,
-    /// The lives that answered the first question.
-    pub(super) asked: Vec<NodeId>,
-}
+// How names are learnt.
+impl Contacts {
+    /// Learns what this node knows at its start, from its list and from its last process.
+    pub(super) fn recall(&mut self, now: Millis, memory: &Memory) {
+        for member in &memory.known {
+            if member.id.incarnation == NEVER_MET {
+                self.list(now, member);
+            } else {
+                self.learn(now, member);
+                self.fellows.insert(member.id.name.clone());
+            }
+        }
+        self.latest = memory.latest;
+    }
 
-impl Everybody {
     /// Remembers a node by its name. Of two lives it keeps the later one.
     pub(super) fn learn(&mut self, now: Millis, member: &Member) {
         if let Some(contact) = self.contacts.get_mut(&member.id.name) {
@@ -172,48 +119,44 @@ impl Everybody {
         }
     }
 
-    /// Remembers a node that was found behind an alias.
-    pub(super) fn find(&mut self, now: Millis, member: &Member) {
-        self.learn(now, member);
-        if let Some(contact) = self.contacts.get_mut(&member.id.name) {
-            contact.found |= !contact.listed;
-            contact.listed = true;
-        }
-    }
-
-    /// Forgets names that nobody has met, and that no list has any more: somebody has corrected it.
-    pub(super) fn forget_unlisted(&mut self) {
-        let greetings = &self.greetings;
-        self.contacts.retain(|name, contact| {
-            let is_met = contact.member.id.incarnation > 0;
-            let has_it = |greeting: &Greeting| match &greeting.listed {
-                Some(listed) => listed.contains(name),
-                None => greeting.known.iter().any(|member| member.id.name == *name),
-            };
-            is_met || contact.listed || greetings.values().any(has_it)
-        });
-    }
-
-    /// Forgets nodes that are not in `view` and cannot be reached: at once those that nobody has met, and after `absence` those that were
-    /// here. It keeps those that an operator has named.
-    pub(super) fn forget_absent(&mut self, now: Millis, absence: Millis, view: &View) {
-        let greetings = &self.greetings;
-        self.contacts.retain(|name, contact| {
-            let is_met = contact.member.id.incarnation > 0;
-            let is_named = contact.listed && !contact.found;
-            is_named
-                || view.named(name).is_some()
-                || greetings.keys().any(|id| id.name == *name)
-                || is_met && now - contact.since < absence
-        });
-    }
-
-    /// Remembers all members of this node's own cluster.
+    /// Takes `view` for the last view of this node's own cluster, and remembers its members.
     pub(super) fn learn_view(&mut self, now: Millis, view: &View) {
         for member in &view.members {
             self.learn(now, member);
         }
         self.fellows = view.ids().map(|id| id.name.clone()).collect();
+        self.latest = Some(view.mark());
+    }
+
+    /// Remembers that mark if it belongs to a later view of this node's own cluster.
+    pub(super) fn learn_mark(&mut self, mark: Mark) {
+        if self.latest.is_some_and(|own| own.cluster == mark.cluster) {
+            self.latest = self.latest.max(Some(mark));
+        }
+    }
+
+    /// Learns that `peer` answers for another name, `called`. If nobody has met a node of that name, the name becomes an alias.
+    pub(super) fn learn_alias(&mut self, facts: &Facts, called: &NodeName, peer: &Member) {
+        if self
+            .last_life(called)
+            .is_some_and(|id| id.incarnation == NEVER_MET)
+        {
+            if self.aliases.len() >= NAMES_MAX {
+                self.aliases.clear();
+            }
+            self.contacts.remove(called);
+            let next = facts.now + facts.heartbeats(PAUSE_HEARTBEATS);
+            self.aliases.insert(called.clone(), next);
+        }
+        // The listed name of a service stands for several nodes, which answer one after the other.
+        if self.aliases.contains_key(called) && peer.id.name != facts.me.id.name {
+            self.find(facts.now, peer);
+        }
+    }
+
+    /// Records whether the process of a node of this machine runs.
+    pub(super) fn learn_neighbour(&mut self, name: &NodeName, runs: bool) {
+        self.neighbours.insert(name.clone(), runs);
     }
 
     /// Notes which life of a known node is linked. Any node may connect, so this one learns no name from that.
@@ -237,16 +180,51 @@ impl Everybody {
         }
     }
 
-    /// The former members that have not left for good.
-    pub(super) fn expected_back(&self) -> impl Iterator<Item = &NodeName> {
-        let returns = |contact: &Contact| contact.over.is_some() && contact.returns == contact.over;
-        let expected = self.contacts.iter().filter(move |(_, it)| returns(it));
-        expected.map(|(name, _)| name)
+    /// Remembers a node that was found behind an alias.
+    fn find(&mut self, now: Millis, member: &Member) {
+        self.learn(now, member);
+        if let Some(contact) = self.contacts.get_mut(&member.id.name) {
+            contact.found |= !contact.listed;
+            contact.listed = true;
+        }
+    }
+}
+
+// How names are forgotten.
+impl Contacts {
+    pub(super) fn set_absence(&mut self, absence: Millis) {
+        self.absence = Some(absence);
     }
 
-    /// The latest life of that name that has ceased to be a member.
-    pub(super) fn last_over(&self, name: &NodeName) -> Option<u64> {
-        self.contacts.get(name)?.over
+    /// Forgets names that nobody has met, and that no list has any more: somebody has corrected it.
+    pub(super) fn forget_unlisted(&mut self, greetings: &Greetings) {
+        self.contacts.retain(|name, contact| {
+            let is_met = contact.member.id.incarnation != NEVER_MET;
+            let has_it = |greeting: &Greeting| match &greeting.listed {
+                Some(listed) => listed.contains(name),
+                None => greeting.known.iter().any(|member| member.id.name == *name),
+            };
+            is_met || contact.listed || greetings.iter().any(|(_, it)| has_it(it))
+        });
+    }
+
+    /// Forgets nodes that are not in the view and cannot be reached: at once those that nobody has met, and after a while those that
+    /// were here. It keeps those that an operator has named. Nodes that begin `by_number` come and go, and wait for no name.
+    pub(super) fn forget_absent(&mut self, facts: &Facts, greetings: &Greetings, by_number: bool) {
+        let absence = self.absence.unwrap_or(ABSENCE);
+        self.contacts.retain(|name, contact| {
+            let is_met = contact.member.id.incarnation != NEVER_MET;
+            let is_named = contact.listed && !contact.found;
+            is_named
+                || facts.view.named(name).is_some()
+                || greetings.has_name(name)
+                || is_met && !by_number && facts.now - contact.since < absence
+        });
+    }
+
+    /// Drops what the files of this machine have said.
+    pub(super) fn forget_neighbours(&mut self) {
+        self.neighbours.clear();
     }
 
     /// Records that this life and all before it are gone for good.
@@ -274,61 +252,57 @@ impl Everybody {
         self.forget(id);
     }
 
-    /// The last known life of that name.
-    pub(super) fn last_life(&self, name: &NodeName) -> Option<&NodeId> {
-        self.contacts.get(name).map(|contact| &contact.member.id)
+    /// Drops a name, which may be learnt again.
+    pub(super) fn remove(&mut self, name: &NodeName) {
+        self.contacts.remove(name);
     }
 
-    pub(super) fn greetings(&self) -> impl Iterator<Item = (&NodeId, &Greeting)> {
-        self.greetings.iter()
+    /// Keeps the names for the next life of this node, which has no links yet.
+    pub(super) fn into_next_life(mut self, now: Millis) -> Self {
+        for contact in self.contacts.values_mut() {
+            (contact.since, contact.next) = (now, now);
+            // The next life may be in another cluster, which expects nobody.
+            contact.returns = None;
+        }
+        self
     }
+}
 
-    /// The greetings of all linked lives of that name.
-    pub(super) fn greetings_of(
-        &self,
-        name: &NodeName,
-    ) -> impl Iterator<Item = (&NodeId, &Greeting)> {
-        let life = |incarnation| NodeId {
-            name: name.clone(),
-            incarnation,
-        };
-        self.greetings.range(life(0)..=life(u64::MAX))
-    }
-
-    /// The greeting of that very life.
-    pub(super) fn greeting_of(&self, id: &NodeId) -> Option<&Greeting> {
-        self.greetings.get(id)
-    }
-
-    /// Records a sign of life of a linked node that shares no view with this one.
-    pub(super) fn hear(&mut self, now: Millis, from: &NodeId) {
-        if let Some(heard) = self.heard.get_mut(from) {
-            *heard = now;
-        } else {
-            self.heard.insert(from.clone(), now);
+// How names are dialled.
+impl Contacts {
+    /// Dials the nodes that are out of reach, each after a longer and longer pause.
+    pub(super) fn dial(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
+        let (now, heartbeat) = (facts.now, facts.timings().heartbeat);
+        let longest = facts.heartbeats(PAUSE_HEARTBEATS);
+        // Forgotten nodes are dialled as well: they may come back, though nobody waits for them.
+        for (name, contact) in &mut self.contacts {
+            let is_stopped = self.neighbours.get(name) == Some(&false);
+            let is_member = facts.view.named(name).is_some();
+            if is_stopped || is_member || facts.links.has_name(name) || now < contact.next {
+                continue;
+            }
+            contact.next = now + (now - contact.since).clamp(heartbeat, longest);
+            let (name, addr) = (name.clone(), contact.member.addr.clone());
+            out.push(Effect::Dial { name, addr });
         }
     }
 
-    /// Restarts all silence timeouts: those of nodes that the new view leaves out may be outdated.
-    pub(super) fn hear_all(&mut self, now: Millis) {
-        self.heard.values_mut().for_each(|heard| *heard = now);
-    }
-
-    /// Does not count `gap` as silence of the others: this node itself did not run.
-    pub(super) fn excuse(&mut self, gap: Millis) {
-        for heard in self.heard.values_mut() {
-            *heard = *heard + gap;
+    /// Looks up the aliases again while this node is in no cluster: further nodes of a service may have started since.
+    pub(super) fn dial_aliases(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
+        if facts.role == Role::Member {
+            return;
+        }
+        let (now, next) = (facts.now, facts.now + facts.heartbeats(PAUSE_HEARTBEATS));
+        let aliases = self.aliases.iter_mut();
+        for (name, due) in aliases.filter(|(_, due)| **due <= now) {
+            *due = next;
+            let (name, addr) = (name.clone(), "".into());
+            out.push(Effect::Dial { name, addr });
         }
     }
 
-    /// Drops what is known of `peer` only while it is linked.
-    pub(super) fn unlink(&mut self, now: Millis, peer: &NodeId) {
-        self.greetings.remove(peer);
-        self.doubted.remove(peer);
-        self.heard.remove(peer);
-        self.seen.remove(peer);
-        self.heard_by.remove(peer);
-        if let Some(contact) = self.contacts.get_mut(&peer.name) {
+    pub(super) fn on_link_down(&mut self, now: Millis, name: &NodeName) {
+        if let Some(contact) = self.contacts.get_mut(name) {
             (contact.since, contact.next) = (now, now);
         }
     }
@@ -338,28 +312,68 @@ impl Everybody {
             contact.refused = true;
         }
     }
+}
 
-    /// Keeps the names for the next life of this node, and nothing else.
-    pub(super) fn into_next_life(self, now: Millis) -> Self {
-        let mut contacts = self.contacts;
-        for contact in contacts.values_mut() {
-            (contact.since, contact.next) = (now, now);
-            // The next life may be in another cluster, which expects nobody.
-            contact.returns = None;
-        }
-        Self {
-            contacts,
-            aliases: self.aliases,
-            fellows: self.fellows,
-            forgotten: self.forgotten,
-            neighbours: self.neighbours,
-            ..Self::default()
-        }
+// What other rules ask.
+impl Contacts {
+    pub(super) fn latest(&self) -> Option<Mark> {
+        self.latest
     }
 
-    pub(super) fn is_forgotten(&self, name: &NodeName) -> bool {
-        let last = self.last_life(name).map_or(0, |id| id.incarnation);
-        self.forgotten.get(name).is_some_and(|gone| *gone >= last)
+    pub(super) fn fellows(&self) -> &BTreeSet<NodeName> {
+        &self.fellows
+    }
+
+    /// All nodes, in their last known lives.
+    pub(super) fn known(&self) -> impl Iterator<Item = &Member> {
+        self.contacts.values().map(|contact| &contact.member)
+    }
+
+    /// The last life of each name that is gone for good.
+    pub(super) fn forgotten(&self) -> impl Iterator<Item = NodeId> {
+        let lives = self.forgotten.clone().into_iter();
+        lives.map(|(name, incarnation)| NodeId { name, incarnation })
+    }
+
+    /// The names that an operator has given to this node, without those that are gone for good.
+    pub(super) fn listed(&self, me: &NodeName) -> impl Iterator<Item = &NodeName> {
+        let contacts = self.contacts.iter();
+        let listed = contacts.filter(|(_, contact)| contact.listed);
+        let names = listed.map(|(name, _)| name);
+        names.filter(move |name| **name != *me && !self.is_forgotten(name))
+    }
+
+    /// The names behind which further nodes of this cluster should be: those of services, else the listed nodes that are not linked.
+    pub(super) fn sources(&self, facts: &Facts) -> Vec<NodeName> {
+        let aliases = self.aliases.keys();
+        let listed = self.contacts.iter();
+        let listed =
+            listed.filter(|(name, it)| it.listed && !it.found && !facts.links.has_name(name));
+        let listed = listed.map(|(name, _)| name);
+        let others = listed.filter(|name| **name != facts.me.id.name);
+        aliases.chain(others).cloned().collect()
+    }
+
+    /// The former members that have not left for good.
+    pub(super) fn expected_back(&self) -> impl Iterator<Item = &NodeName> {
+        let returns = |contact: &Contact| contact.over.is_some() && contact.returns == contact.over;
+        let expected = self.contacts.iter().filter(move |(_, it)| returns(it));
+        expected.map(|(name, _)| name)
+    }
+
+    /// The last known life of that name.
+    pub(super) fn last_life(&self, name: &NodeName) -> Option<&NodeId> {
+        self.contacts.get(name).map(|contact| &contact.member.id)
+    }
+
+    /// The latest life of that name that has ceased to be a member.
+    pub(super) fn last_over(&self, name: &NodeName) -> Option<u64> {
+        self.contacts.get(name)?.over
+    }
+
+    /// Whether that name has a file on this machine.
+    pub(super) fn is_neighbour(&self, name: &NodeName) -> bool {
+        self.neighbours.contains_key(name)
     }
 
     /// Whether nobody needs to ask that name: it is gone for good, or it belongs to this machine and does not run.
@@ -369,9 +383,17 @@ impl Everybody {
 
     /// Whether that name is linked, or need not be: nobody listened there when it was last dialled, or nobody needs to ask
     /// it.
-    pub(super) fn was_called(&self, name: &NodeName) -> bool {
+    pub(super) fn was_called(&self, name: &NodeName, greetings: &Greetings) -> bool {
         let contact = self.contacts.get(name);
-        let linked = self.greetings.keys().any(|id| id.name == *name);
+        let linked = greetings.has_name(name);
         linked || self.is_excused(name) || contact.is_none_or(|contact| contact.refused)
     }
+
+    fn is_forgotten(&self, name: &NodeName) -> bool {
+        let last = self.last_life(name).map_or(0, |id| id.incarnation);
+        self.forgotten.get(name).is_some_and(|gone| *gone >= last)
+    }
 }
+
+#[cfg(test)]
+mod tests;

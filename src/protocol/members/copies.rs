@@ -1,4 +1,8 @@
 //! Whether something may be lost with the members that vanished, as far as this node knows.
+//!
+//! Rule: **Copies left** (views).
+//!
+//! [`Copies`] owns who had copies at the last complete barrier, and who vanished since. It reads only views.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +17,7 @@ type Sites = BTreeMap<NodeId, Option<Site>>;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Copies {
     /// The members that had all copies at the last complete barrier that this node knows of.
-    basis: Sites,
+    holders: Sites,
     /// The members that vanished since, without having handed over.
     vanished: Sites,
 }
@@ -22,7 +26,7 @@ impl Copies {
     /// All copies of that view are in place.
     pub(super) fn complete(&mut self, view: &View) {
         self.vanished.clear();
-        self.basis = sites(view.members.iter().filter(|m| view.is_active(&m.id)));
+        self.holders = sites(view.members.iter().filter(|m| view.is_active(&m.id)));
         self.doubt(view);
     }
 
@@ -31,13 +35,13 @@ impl Copies {
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
         // By which rule their copies were placed, this node does not know.
-        self.basis = others.map(|member| (member.id.clone(), None)).collect();
+        self.holders = others.map(|member| (member.id.clone(), None)).collect();
     }
 
     /// Copies keep apart only while all members say where they run: see `placement.rs`.
     fn doubt(&mut self, view: &View) {
         if view.members.iter().any(|member| member.site.is_none()) {
-            self.basis.values_mut().for_each(|site| *site = None);
+            self.holders.values_mut().for_each(|site| *site = None);
         }
     }
 
@@ -45,7 +49,7 @@ impl Copies {
     pub(super) fn vanish(&mut self, vanished: &[Member], view: &View) {
         self.vanished.append(&mut sites(vanished.iter()));
         let gone = &self.vanished;
-        self.basis
+        self.holders
             .retain(|id, _| view.contains(id) || gone.contains_key(id));
         self.doubt(view);
     }
@@ -54,9 +58,9 @@ impl Copies {
     pub(super) fn stand(&self, backups: usize, view: &View) -> bool {
         let few = self.vanished.len() <= backups;
         let has_vanished = |id: &NodeId| self.vanished.contains_key(id);
-        let all = !self.basis.is_empty() && self.basis.keys().all(has_vanished);
+        let all = !self.holders.is_empty() && self.holders.keys().all(has_vanished);
         let stay = self
-            .basis
+            .holders
             .iter()
             .filter(|(id, _)| !view.leaving.contains(id));
         let machines = || {

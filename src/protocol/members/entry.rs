@@ -14,229 +14,93 @@
 //!
 //! Each life asks only one node to admit it. That node may admit it and die before it can say so; nobody can then mistake
 //! the next life for the admitted one.
+//!
+//! Rule: **One leader per life** (founding).
+//!
+//! [`Entry`] owns the times for which a node waits on its way in. It reads what [`Clusters`] reads, and returns decisions: the machine
+//! changes the role, and begins the next life.
 
 use std::cmp::Reverse;
 
-use super::contacts::Role;
-use super::send;
+use super::contacts::Contacts;
+use super::dice::Dice;
+use super::facts::{Facts, PATIENCE_HEARTBEATS};
+use super::foreign::Clusters;
+use super::greetings::Greetings;
+use super::interface::{Effect, send};
+use super::messages::{Msg, Role};
 use super::sound::INCARNATION_MAX;
-use super::{
-    COMMANDS_MAX, Connect, Effect, Failure, Members, Msg, OnPossibleLoss, PATIENCE_HEARTBEATS,
-    Refusal,
-};
 use crate::protocol::defect::Defect;
-use crate::protocol::types::{Mark, NodeId};
+use crate::protocol::types::{Mark, Member, Millis, NodeId};
 use crate::protocol::view::View;
 
+/// After how many heartbeats a follower asks its leader again.
+pub(super) const JOIN_HEARTBEATS: u64 = 2;
 /// For how many heartbeats a node waits for a lost leader to come back, and for links to the members of a cluster before it
 /// asks to be admitted.
 const SHORT_PATIENCE_HEARTBEATS: u64 = 5;
 
-impl Members {
-    /// Decides whether this node follows, starts over or founds a cluster, and tells the others.
-    pub(super) fn drive_entry(&mut self, out: &mut Vec<Effect>) {
-        self.believe_doubted();
-        if self.role == Role::Looks {
-            self.look(out);
-        }
-        if let Role::Follows(leader) = &self.role
-            && self.is_hopeless(leader)
-        {
-            if self.planted.has(Defect::OldLifeLooks) {
-                self.role = Role::Looks;
-            } else {
-                self.take_next_life(0, out);
-            }
-        }
-        self.invite();
-        self.found(out);
-        self.greet(out);
-        self.answer_decided_connects(out);
-    }
+/// A node that was a member for this many heartbeats begins a new streak of evictions.
+const STREAK_HEARTBEATS: u64 = 300;
+/// How often the wait after an eviction doubles at most.
+const STREAK_MAX: u32 = 6;
 
-    pub(super) fn on_connect(&mut self, peer: NodeId, token: u64, out: &mut Vec<Effect>) {
-        let linked = self.links.contains_key(&peer);
-        if !self.view.contains(&peer) && (!linked || self.connects.len() >= COMMANDS_MAX) {
-            return out.push(Effect::Answer {
-                token,
-                result: Err(Failure::NoAnswer),
-            });
-        }
-        if let Some(member) = self.links.get(&peer) {
-            self.everybody.list(self.now, member);
-        }
-        let until = self.now + self.beats_long(PATIENCE_HEARTBEATS);
-        self.connects.push(Connect { peer, token, until });
-        (self.rejoin.at, self.rejoin.refused_until) = (self.now, self.now);
-    }
+/// What a node that is no member waits for.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Entry {
+    rejoin: Rejoining,
+    /// When this life first heard of a member.
+    found_member: Option<Millis>,
+    /// Since when the node that this one follows is not linked.
+    leader_lost: Option<Millis>,
+}
 
-    pub(super) fn on_refused(&mut self, from: &NodeId, refusal: &Refusal, out: &mut Vec<Effect>) {
-        let failure = match refusal {
-            Refusal::NameInUse => Failure::NameInUse,
-            Refusal::Evicted { known } => return self.on_stale(*known, out),
+/// How long an evicted node waits before it joins again. A link that stays broken must not move all data back and forth
+/// every few seconds, so each eviction soon after the last doubles the wait.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct Rejoining {
+    /// Evictions in a row.
+    streak: u32,
+    /// When it may ask to be admitted although not all members are linked.
+    at: Millis,
+    /// When it may ask again after a refusal.
+    refused_until: Millis,
+}
+
+impl Entry {
+    /// Chooses the node to follow: a member of a cluster or, if there is none, the leader that invites this node. While any linked
+    /// node is a member, no cluster is founded.
+    #[must_use]
+    pub(super) fn choose_leader(&mut self, clusters: Clusters) -> Option<NodeId> {
+        let facts = clusters.facts;
+        if facts.role != Role::Looks || facts.now < self.rejoin.refused_until {
+            return None;
+        }
+        let leader = match best_member(clusters) {
+            Some((member, view)) => self.has_waited_for(view, clusters).then_some(member)?,
+            None => inviter(clusters)?,
         };
-        self.answer_connects(|c| c.peer.name == from.name, &Err(failure), out);
-        if self.role == Role::Follows(from.clone()) {
-            // The answer stays the same until an operator restarts one of the two nodes. So this node waits before it asks
-            // again.
-            self.take_next_life(0, out);
-            self.rejoin.refused_until = self.now + self.beats_long(PATIENCE_HEARTBEATS);
-        }
-    }
-
-    /// A peer knows a later life of this name. If this node is not a member, it has nothing to lose, and takes its next
-    /// life.
-    pub(super) fn on_stale(&mut self, known: u64, out: &mut Vec<Effect>) {
-        let later = (self.me.id.incarnation..INCARNATION_MAX).contains(&known);
-        if later && self.role != Role::Member {
-            self.take_next_life(known, out);
-        }
-    }
-
-    /// Runs with each heartbeat: repeats what may have been lost, and gives up what takes too long.
-    pub(super) fn beat_entry(&mut self, out: &mut Vec<Effect>) {
-        let now = self.now;
-        self.answer_late_connects(out);
-        let stale = self.beats_long(SHORT_PATIENCE_HEARTBEATS);
-        self.queue.retain(|c| now - c.asked < stale);
-        if let Role::Follows(leader) = &self.role
-            && self.beats.is_multiple_of(2)
-        {
-            out.push(self.join(leader));
-        }
-        if self.beats.is_multiple_of(5) {
-            self.repeat_greeting();
-        }
-    }
-
-    /// Answers the connect commands that match.
-    pub(super) fn answer_connects(
-        &mut self,
-        matches: impl Fn(&Connect) -> bool,
-        result: &Result<(), Failure>,
-        out: &mut Vec<Effect>,
-    ) {
-        let done = self.connects.extract_if(.., |c| matches(c));
-        out.extend(done.map(|c| Effect::Answer {
-            token: c.token,
-            result: result.clone(),
-        }));
-    }
-
-    /// Answers the connect commands that have taken too long, each with the reason.
-    fn answer_late_connects(&mut self, out: &mut Vec<Effect>) {
-        let now = self.now;
-        let late = self.connects.iter().filter(|c| c.until <= now);
-        let peers: Vec<NodeId> = late.map(|c| c.peer.clone()).collect();
-        for peer in peers {
-            let is_it = |c: &Connect| c.until <= now && c.peer == peer;
-            let greeting = self.everybody.greeting_of(&peer);
-            if greeting.is_some_and(|greeting| self.is_foreign(&peer, greeting)) {
-                self.refuse_connects(is_it, out);
-                continue;
-            }
-            let mut missing = self.missing();
-            missing.extend(self.unmet_by_joiner(&peer));
-            let failure = match missing.is_empty() {
-                true => Failure::NoAnswer,
-                false => Failure::Waits(missing),
-            };
-            self.answer_connects(is_it, &Err(failure), out);
-        }
-    }
-
-    /// Answers the connect commands that are decided: the peer is a member of this cluster, or of another one.
-    pub(super) fn answer_decided_connects(&mut self, out: &mut Vec<Effect>) {
-        if self.connects.is_empty() {
-            return;
-        }
-        let view = self.view.clone();
-        self.answer_connects(|c| view.named(&c.peer.name).is_some(), &Ok(()), out);
-        let elsewhere: Vec<NodeId> = self
-            .everybody
-            .greetings()
-            .filter(|(id, greeting)| {
-                let theirs = greeting.view.as_ref();
-                theirs.is_some_and(|theirs| match self.role {
-                    Role::Member => theirs.cluster != view.cluster,
-                    Role::Looks | Role::Follows(_) => !self.may_join(id, greeting, theirs),
-                })
-            })
-            .map(|(id, _)| id.clone())
-            .collect();
-        self.refuse_connects(|c| elsewhere.contains(&c.peer), out);
-    }
-
-    /// Tells the operator that the peer belongs to another cluster, and forgets the peer: it was a mistake to name it.
-    fn refuse_connects(&mut self, matches: impl Fn(&Connect) -> bool, out: &mut Vec<Effect>) {
-        for connect in self.connects.iter().filter(|c| matches(c)) {
-            self.everybody.contacts.remove(&connect.peer.name);
-        }
-        self.answer_connects(matches, &Err(Failure::Established), out);
-    }
-
-    /// Follows a member of a cluster or, if there is none, the leader that invites this node. While any linked node is a
-    /// member, no cluster is founded.
-    fn look(&mut self, out: &mut Vec<Effect>) {
-        if self.now < self.rejoin.refused_until {
-            return;
-        }
-        let members = self.everybody.greetings().filter_map(|(id, greeting)| {
-            let view = greeting.view.as_ref()?;
-            let may_join = self.may_join(id, greeting, view);
-            may_join.then(|| (self.score_of(view), view.mark(), Reverse(id), view))
-        });
-        let found = members.max_by_key(|(score, mark, id, _)| (*score, *mark, *id));
-        if let Some((score, _, Reverse(member), view)) = found {
-            let since = *self.found_member.get_or_insert(self.now);
-            let waited = self.now - since >= self.beats_long(SHORT_PATIENCE_HEARTBEATS);
-            let may_return = (self.now >= self.rejoin.at || self.is_linked_to(view))
-                && self.is_best_score(score);
-            if may_return && (waited || self.has_met(view)) {
-                let member = member.clone();
-                self.follow(member, out);
-            }
-            return;
-        }
-        let inviting = self.everybody.greetings().find(|(id, greeting)| {
-            greeting.invites > 0
-                && greeting.role == Role::Looks
-                && id.name < self.me.id.name
-                && self.may_found_with(id, greeting)
-        });
-        if let Some((leader, _)) = inviting {
-            let leader = leader.clone();
-            self.follow(leader, out);
-        }
-    }
-
-    /// Asks `leader` to admit this node, and nobody else in this life.
-    fn follow(&mut self, leader: NodeId, out: &mut Vec<Effect>) {
-        // Before the join is sent: if this process ends at once, its next one must know which node this one has asked.
-        self.remember(out);
-        out.push(self.join(&leader));
         self.leader_lost = None;
-        // The leader says whether there is a loss to accept.
-        self.refusing = None;
-        self.role = Role::Follows(leader);
+        Some(leader.clone())
     }
 
     /// Whether this node's leader will not admit it any more.
-    fn is_hopeless(&self, leader: &NodeId) -> bool {
+    pub(super) fn is_hopeless(
+        &self,
+        facts: &Facts,
+        greetings: &Greetings,
+        leader: &NodeId,
+    ) -> bool {
         let lost = self
             .leader_lost
-            .is_some_and(|since| self.now - since >= self.beats_long(SHORT_PATIENCE_HEARTBEATS));
-        let gave_up = self
-            .everybody
-            .greeting_of(leader)
+            .is_some_and(|since| facts.now - since >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS));
+        let gave_up = greetings
+            .of(leader)
             .is_some_and(|greeting| greeting.role != Role::Member && !greeting.leads);
         // The leader may have been voted out, and not know it yet.
-        let its = self.everybody.greeting_of(leader);
+        let its = greetings.of(leader);
         let its = its.and_then(|greeting| greeting.view.as_ref());
-        let mut views = self
-            .everybody
-            .greetings()
-            .filter_map(|(_, g)| g.view.as_ref());
+        let mut views = greetings.iter().filter_map(|(_, g)| g.view.as_ref());
         let left_out = views.any(|view| {
             let later = |its: &View| its.cluster == view.cluster && its.epoch < view.epoch;
             !view.contains(leader) && its.is_some_and(later)
@@ -244,53 +108,134 @@ impl Members {
         lost || gave_up || left_out
     }
 
-    /// Founds a cluster if everybody follows this node. If there was a cluster before, the new one continues its epochs, so
-    /// that nodes with an older view give way.
-    fn found(&mut self, out: &mut Vec<Effect>) {
-        let ready = self.role == Role::Looks && self.everybody_follows() && self.has_listened();
-        if !ready || !self.queue.iter().any(|c| self.is_admissible(c)) {
-            return;
+    pub(super) fn on_link_up(&mut self, facts: &Facts, peer: &NodeId) {
+        if facts.follows(peer) {
+            self.leader_lost = None;
         }
-        let latest = self.latest.or_else(|| self.latest_of_followers());
-        let former = latest.map(|latest| latest.epoch);
-        if self.on_possible_loss == OnPossibleLoss::Refuse
-            && former > self.accepted
-            && !self.planted.has(Defect::LossUntold)
-        {
-            self.refusing = former;
-            return;
-        }
-        if let Some(latest) = latest
-            && !self.planted.has(Defect::AnotherCluster)
-        {
-            self.view.cluster = latest.cluster;
-            self.view.epoch = latest.epoch.after_loss(self.next_dice());
-        }
-        self.role = Role::Member;
-        out.push(Effect::Founded { former });
     }
 
-    /// The latest view that a follower remembers. A new node continues the cluster that its followers had.
-    fn latest_of_followers(&self) -> Option<Mark> {
-        let greetings = self.everybody.greetings();
-        let followers = greetings.filter(|(_, g)| g.role == Role::Follows(self.me.id.clone()));
-        followers.filter_map(|(_, greeting)| greeting.latest).max()
+    pub(super) fn on_link_down(&mut self, facts: &Facts, peer: &NodeId, refused: bool) {
+        if facts.follows(peer) {
+            // A refused connection means that the leader's process is gone: nobody waits for it.
+            self.leader_lost = Some(if refused { Millis(0) } else { facts.now });
+        }
     }
 
-    fn join(&self, leader: &NodeId) -> Effect {
-        let join = Msg::Join {
-            member: self.me.clone(),
-            met: self.links.keys().cloned().collect(),
+    /// Ends the waits after an eviction or a refusal, since an operator has said `connect`.
+    pub(super) fn on_connect(&mut self, now: Millis) {
+        (self.rejoin.at, self.rejoin.refused_until) = (now, now);
+    }
+
+    /// Waits before this node asks again. Its name stays in use until an operator restarts one of the two nodes.
+    pub(super) fn on_name_in_use(&mut self, facts: &Facts) {
+        self.rejoin.refused_until = facts.now + facts.heartbeats(PATIENCE_HEARTBEATS);
+    }
+
+    /// Sets how long the next life waits, since this one was evicted.
+    pub(super) fn on_evicted(&mut self, facts: &Facts) {
+        let streak = match facts.now - facts.joined < facts.heartbeats(STREAK_HEARTBEATS) {
+            true => (self.rejoin.streak + 1).min(STREAK_MAX),
+            false => 0,
         };
-        send(leader, join)
+        let at = facts.now + Millis(facts.terms.started().suspicion.0 << streak);
+        self.rejoin = Rejoining {
+            streak,
+            at,
+            ..Rejoining::default()
+        };
     }
 
-    /// Ends this life, which cannot be admitted any more. The next one has an incarnation above `known`, and looks for a
-    /// cluster again.
-    fn take_next_life(&mut self, known: u64, out: &mut Vec<Effect>) {
-        let rejoin = self.rejoin;
-        self.begin_anew(known, out);
-        self.rejoin = rejoin;
-        self.call_everybody(out);
+    /// Keeps the waits after an eviction or a refusal for the next life of this node.
+    pub(super) fn next_life(&self) -> Self {
+        Self {
+            rejoin: self.rejoin,
+            ..Self::default()
+        }
+    }
+
+    /// Whether this node has waited for long enough to ask a member of `view`. The first call starts the wait.
+    fn has_waited_for(&mut self, view: &View, clusters: Clusters) -> bool {
+        let facts = clusters.facts;
+        let waited = facts.now - *self.found_member.get_or_insert(facts.now);
+        let names = || view.ids().map(|id| &id.name);
+        let others = || names().filter(|name| **name != facts.me.id.name);
+        // If all members are linked, no broken link would have this node voted out again.
+        let may_return =
+            facts.now >= self.rejoin.at || others().all(|name| facts.links.has_name(name));
+        let is_best = waited >= facts.heartbeats(PATIENCE_HEARTBEATS)
+            || clusters.is_best_score(clusters.score_of(view));
+        // Members can reach a newcomer only through links.
+        let has_met = waited >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS)
+            || others().all(|name| clusters.contacts.was_called(name, clusters.greetings));
+        may_return && is_best && has_met
     }
 }
+
+/// Asks `leader` to admit this node.
+pub(super) fn join(facts: &Facts, leader: &NodeId) -> Effect {
+    let join = Msg::Join {
+        member: facts.me.clone(),
+        met: facts.links.ids().cloned().collect(),
+    };
+    send(leader, join)
+}
+
+/// Whether this life ends because a peer knows the incarnation `known` of its name. Only a node that is no member gives way, since
+/// it has nothing to lose.
+pub(super) fn is_stale(facts: &Facts, known: u64) -> bool {
+    facts.role != Role::Member && (facts.me.id.incarnation..INCARNATION_MAX).contains(&known)
+}
+
+/// This node in its next life, whose incarnation is also above `known`.
+pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
+    let mut me = facts.me.clone();
+    if !facts.planted.has(Defect::Readmit) {
+        me.id.incarnation = me.id.incarnation.max(known) + 1;
+    }
+    me
+}
+
+/// The last view of the cluster that a founder continues: its own, or else the latest that a follower remembers.
+pub(super) fn former_cluster(
+    facts: &Facts,
+    contacts: &Contacts,
+    greetings: &Greetings,
+) -> Option<Mark> {
+    let follows_me = Role::Follows(facts.me.id.clone());
+    let followers = greetings.iter().filter(|(_, it)| it.role == follows_me);
+    let theirs = followers.filter_map(|(_, greeting)| greeting.latest);
+    contacts.latest().or_else(|| theirs.max())
+}
+
+/// The view of a founder alone. It continues the epochs of the `former` cluster, so that nodes with an older view give way.
+pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice) -> View {
+    let mut view = facts.view.clone();
+    if let Some(former) = former.filter(|_| !facts.planted.has(Defect::AnotherCluster)) {
+        view.cluster = former.cluster;
+        view.epoch = former.epoch.after_loss(dice.roll());
+    }
+    view
+}
+
+/// The linked member whose cluster suits this node best, and its view.
+fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
+    let members = clusters.greetings.iter().filter_map(|(id, greeting)| {
+        let view = greeting.view.as_ref()?;
+        clusters.may_join(id, greeting, view).then_some((id, view))
+    });
+    members.max_by_key(|(id, view)| (clusters.score_of(view), view.mark(), Reverse(*id)))
+}
+
+/// The first leader that invites this node to found a cluster.
+fn inviter(clusters: Clusters<'_>) -> Option<&NodeId> {
+    let inviting = clusters.greetings.iter().find(|(id, greeting)| {
+        greeting.invites > 0
+            && greeting.role == Role::Looks
+            && id.name < clusters.facts.me.id.name
+            && clusters.may_found_with(id, greeting)
+    });
+    inviting.map(|(id, _)| id)
+}
+
+#[cfg(test)]
+mod tests;

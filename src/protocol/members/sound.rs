@@ -1,29 +1,145 @@
-//! Limits for what other nodes say of views: no honest node exceeds them.
+//! Checks what other nodes say against limits that no correct node exceeds.
+//!
+//! Rule: **Sound messages** (views).
+//!
+//! The checks have no state. Each error goes to an operator's log, and says what arrived and what was expected.
 
+use super::messages::Greeting;
+use crate::protocol::agreement;
 use crate::protocol::ring::LIFE_MAX;
+use crate::protocol::types::NodeId;
 use crate::protocol::view::View;
 
 /// The most members of a view. A larger view is refused, and nobody is admitted to a full one.
 pub(super) const VIEW_MAX: usize = 1024;
+
+/// The most links. Further ones are hung up.
+pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
+
 /// The greatest incarnation that is accepted: the ids of requests have enough bits for it (`ring/issuer.rs`), until the year 2255.
 /// Each next life needs a greater number, so some must be left above.
 pub(super) const INCARNATION_MAX: u64 = LIFE_MAX / 2;
+
 /// Views from this epoch on are refused: no honest cluster gets there.
 pub(super) const EPOCH_MAX: u64 = 1 << 48;
 
-/// Whether a view from another node is well-formed and within these limits. Its members are sorted, one per name, only members
-/// are leaving, and no lease outlasts the promises.
-pub(super) fn is_sound(view: &View) -> bool {
-    let (n, epoch) = (view.members.len(), view.epoch.0);
-    (1..=VIEW_MAX).contains(&n)
-        && (1..EPOCH_MAX).contains(&epoch)
-        && view.members.is_sorted_by(|a, b| a.id.name < b.id.name)
-        && view
-            .members
-            .iter()
-            .all(|m| m.id.incarnation <= INCARNATION_MAX)
-        && view.terms.lease <= view.terms.promise
-        && view.terms.backups < VIEW_MAX as u64
-        && view.leaving.is_sorted_by(|a, b| a < b)
-        && view.leaving.iter().all(|id| view.contains(id))
+/// Checks that a view is well-formed and within the limits. Its members are sorted, one per name, only members are leaving, and
+/// no lease outlasts the promises.
+pub(super) fn check_view(view: &View) -> Result<(), String> {
+    let (count, epoch, terms) = (view.members.len(), view.epoch, view.terms);
+    let wrong = |what: String| Err(format!("a view of epoch {epoch} {what}"));
+    if !(1..EPOCH_MAX).contains(&epoch.0) {
+        return wrong(format!("arrived; expected epoch 1 to {}", EPOCH_MAX - 1));
+    }
+    if !(1..=VIEW_MAX).contains(&count) {
+        return wrong(format!("has {count} members; expected 1 to {VIEW_MAX}"));
+    }
+    if let Some((a, b)) = first_unsorted(&view.members, |member| &member.id.name) {
+        return wrong(format!(
+            "lists {a} before {b}; expected sorted members, one per name"
+        ));
+    }
+    if terms.lease > terms.promise {
+        let (lease, promise) = (terms.lease.0, terms.promise.0);
+        return wrong(format!(
+            "has a lease of {lease} ms; expected at most its promise of {promise} ms"
+        ));
+    }
+    if terms.backups >= VIEW_MAX as u64 {
+        let backups = terms.backups;
+        return wrong(format!(
+            "wants {backups} backups; expected fewer than {VIEW_MAX}"
+        ));
+    }
+    if let Some((a, b)) = first_unsorted(&view.leaving, |id| id) {
+        return wrong(format!(
+            "lists {a} before {b} as leaving; expected sorted leavers, each once"
+        ));
+    }
+    if let Some(stranger) = view.leaving.iter().find(|id| !view.contains(id)) {
+        return wrong(format!(
+            "lists {stranger} as leaving; expected one of its members"
+        ));
+    }
+    view.ids().try_for_each(|id| check_life("a view", id))
 }
+
+/// Checks that the view in `step`, if any, can follow the `installed` one.
+pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), String> {
+    let view = match step {
+        agreement::Msg::Accept { view, .. }
+        | agreement::Msg::Promise {
+            accepted: Some((_, view)),
+            ..
+        } => view,
+        agreement::Msg::Prepare { out, .. } if out.len() > VIEW_MAX => {
+            let count = out.len();
+            return Err(format!(
+                "a proposal evicts {count} members; expected at most {VIEW_MAX}"
+            ));
+        }
+        agreement::Msg::Prepare { .. }
+        | agreement::Msg::Promise { accepted: None, .. }
+        | agreement::Msg::Accepted { .. } => return Ok(()),
+    };
+    let (ours, theirs) = (installed.cluster, view.cluster);
+    if theirs != ours {
+        return Err(format!(
+            "a proposal is for cluster {theirs}; expected cluster {ours}"
+        ));
+    }
+    let (next, epoch) = (installed.epoch.next(), view.epoch);
+    if epoch != next && !epoch.is_after_loss(installed.epoch) {
+        return Err(format!(
+            "a proposal is for epoch {epoch}; expected epoch {next}, or the first after a loss"
+        ));
+    }
+    check_view(view)
+}
+
+/// Checks the lists, the lives and the view in a greeting.
+pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
+    let lists = [
+        ("known nodes", greeting.known.len()),
+        ("invitations", greeting.seen.len()),
+        ("forgotten nodes", greeting.forgotten.len()),
+        ("listed nodes", greeting.listed.as_ref().map_or(0, Vec::len)),
+    ];
+    if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
+        return Err(format!(
+            "a greeting has {count} {what}; expected at most {LINKS_MAX}"
+        ));
+    }
+    let known = greeting.known.iter().map(|member| &member.id);
+    let mut lives = known.chain(&greeting.forgotten);
+    lives.try_for_each(|id| check_life("a greeting", id))?;
+    greeting.view.as_ref().map_or(Ok(()), check_view)
+}
+
+/// Checks that a node asks for its own admission.
+pub(super) fn check_join(from: &NodeId, joiner: &NodeId) -> Result<(), String> {
+    if joiner != from {
+        return Err(format!(
+            "a request to join names {joiner}; expected its sender, {from}"
+        ));
+    }
+    check_life("a request to join", from)
+}
+
+fn check_life(message: &str, id: &NodeId) -> Result<(), String> {
+    if id.incarnation > INCARNATION_MAX {
+        return Err(format!(
+            "{message} names {id}; expected an incarnation of at most {INCARNATION_MAX}"
+        ));
+    }
+    Ok(())
+}
+
+/// The first two neighbouring keys that do not ascend.
+fn first_unsorted<T, K: Ord>(items: &[T], key: fn(&T) -> &K) -> Option<(&K, &K)> {
+    let mut pairs = items.windows(2).map(|pair| (key(&pair[0]), key(&pair[1])));
+    pairs.find(|(a, b)| a >= b)
+}
+
+#[cfg(test)]
+mod tests;

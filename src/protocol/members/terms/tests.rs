@@ -1,6 +1,6 @@
 //! Tests how the members of a cluster take over other settings.
 
-use super::*;
+use crate::protocol::members::tests::*;
 
 /// What an operator restarts the nodes with.
 const OTHERS: Terms = Terms {
@@ -53,8 +53,11 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
     assert_eq!(net.losses, []);
     for sim in &net.sims {
         let node = &sim.node;
-        assert_eq!(node.on_possible_loss, OnPossibleLoss::Refuse);
-        assert_eq!((node.backups, node.timings.lease), (2, OTHERS.lease));
+        assert_eq!(node.facts().terms.on_possible_loss, OnPossibleLoss::Refuse);
+        assert_eq!(
+            (node.facts().terms.backups, node.facts().terms.timings.lease),
+            (2, OTHERS.lease)
+        );
     }
 }
 
@@ -62,7 +65,8 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
 fn members_that_differ_for_good_keep_to_the_settings_in_force() {
     let mut net = Net::cluster(3);
     net.restart_with(0, OTHERS, Planted::NONE);
-    let refuses = |net: &Net| net.sims[0].node.on_possible_loss == OnPossibleLoss::Refuse;
+    let refuses =
+        |net: &Net| net.sims[0].node.facts().terms.on_possible_loss == OnPossibleLoss::Refuse;
     assert!(!refuses(&net));
     net.run(10_000);
     assert_eq!(net.in_force(), [TERMS; 3]);
@@ -72,7 +76,6 @@ fn members_that_differ_for_good_keep_to_the_settings_in_force() {
 #[test]
 #[cfg(debug_assertions)]
 fn a_node_that_keeps_to_its_own_settings_answers_nobody_where_the_others_do() {
-    use crate::protocol::defect::Defect;
     let after_a_loss = |planted: Planted| {
         let mut net = Net::cluster(4);
         net.restart_with(0, OTHERS, planted);
@@ -103,12 +106,12 @@ fn a_backup_counts_when_it_is_in_place() {
     net.sync = false;
     net.kill(2);
     net.until(10_000, "the others go on", |net| net.seen_by(0) == [0, 1]);
-    assert_eq!(net.sims[0].node.backups, 1);
+    assert_eq!(net.sims[0].node.facts().terms.backups, 1);
     net.sync = true;
     net.until(1_000, "all have the same", |net| {
         net.in_force()[0] == OTHERS
     });
     net.until(1_000, "and the copies are there", |net| {
-        net.sims[0].node.backups == 2
+        net.sims[0].node.facts().terms.backups == 2
     });
 }

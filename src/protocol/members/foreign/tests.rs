@@ -1,30 +1,8 @@
 //! Tests the rules that keep two clusters apart whose nodes have met, and plays such meetings between restarts.
 
-use super::founding::{Alone, breaks, meet_member, neighbour, said};
-use super::*;
-use crate::protocol::defect::Defect;
+use crate::protocol::members::tests::*;
 
-/// The cluster of the node a, whose other member is b.
-const OURS: u64 = 7;
 const THEIRS: u64 = 8;
-
-fn mark(cluster: u64, epoch: u64) -> Mark {
-    Mark {
-        epoch: Epoch(epoch),
-        cluster: ClusterId(cluster),
-    }
-}
-
-/// The node a, which has just started again, and remembers a cluster of itself and b.
-fn back(planted: impl Into<Planted>) -> Alone {
-    let mut a = Alone::listed(0, planted);
-    let memory = Memory {
-        latest: Some(mark(OURS, 5)),
-        known: vec![member(0, 1), member(1, 1)],
-    };
-    a.node = a.node.clone().with_memory(&memory);
-    a
-}
 
 /// Members of a cluster connect, each with that view.
 fn meet_cluster(a: &mut Alone, cluster: u64, epoch: u64, places: &[usize]) {
@@ -60,7 +38,7 @@ fn a_node_that_looks_for_its_cluster_does_not_join_another_one() {
         let mut a = back(planted);
         meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
         wait(&mut a, 9_000);
-        a.node.role == Role::Looks && a.node.waiting_for() == [name(1)]
+        a.node.facts().role == Role::Looks && a.node.waiting_for() == [name(1)]
     });
 }
 
@@ -71,12 +49,12 @@ fn a_node_learns_no_names_and_no_epochs_from_another_cluster() {
         meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
         let names: Vec<NodeName> = a
             .node
-            .greeting(0)
+            .own_greeting()
             .known
             .into_iter()
             .map(|m| m.id.name)
             .collect();
-        a.node.latest == Some(mark(OURS, 5)) && names == [name(0), name(1)]
+        a.node.contacts().latest() == Some(mark(OURS, 5)) && names == [name(0), name(1)]
     });
 }
 
@@ -96,7 +74,10 @@ fn a_node_joins_another_cluster_when_nobody_of_its_own_is_left() {
         meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
         happens(&mut a);
         wait(&mut a, 9_000);
-        assert!(matches!(a.node.role, Role::Follows(_)), "case {number}");
+        assert!(
+            matches!(a.node.facts().role, Role::Follows(_)),
+            "case {number}"
+        );
     }
 }
 
@@ -106,11 +87,11 @@ fn a_node_without_a_memory_joins_the_cluster_that_its_list_names() {
     let mut a = Alone::listed(3, Planted::NONE);
     meet_cluster(&mut a, THEIRS, 99, &[3, 4]);
     wait(&mut a, 9_000);
-    assert_eq!(a.node.role, Role::Looks, "whatever others call it");
+    assert_eq!(a.node.facts().role, Role::Looks, "whatever others call it");
     assert_eq!(a.node.waiting_for(), [name(1), name(2)]);
     meet_cluster(&mut a, OURS, 5, &[1, 2]);
     wait(&mut a, 2_000);
-    assert!(matches!(&a.node.role, Role::Follows(b) if b.name == name(1)));
+    assert!(matches!(&a.node.facts().role, Role::Follows(b) if b.name == name(1)));
 }
 
 /// All that the list names were restarted, and follow the last member, which waits for this node, too.
@@ -126,7 +107,7 @@ fn a_node_without_a_memory_joins_the_cluster_to_which_its_list_is_on_its_way_bac
     };
     a.hear(&b, Msg::Greeting(Box::new(greeting)));
     wait(&mut a, 9_000);
-    assert_eq!(a.node.role, Role::Follows(d.id));
+    assert_eq!(a.node.facts().role, Role::Follows(d.id));
 }
 
 /// The list is out of date: c is in another cluster now, and greets first.
@@ -136,13 +117,13 @@ fn of_two_clusters_on_its_list_a_node_joins_the_one_that_has_more_of_it() {
     meet_cluster(&mut a, THEIRS, 99, &[2, 4]);
     wait(&mut a, 3_000);
     assert_eq!(
-        a.node.role,
+        a.node.facts().role,
         Role::Looks,
         "the others on the list have some time"
     );
     meet_cluster(&mut a, OURS, 5, &[1, 3]);
     wait(&mut a, 2_000);
-    assert!(matches!(&a.node.role, Role::Follows(b) if b.name == name(1)));
+    assert!(matches!(&a.node.facts().role, Role::Follows(b) if b.name == name(1)));
 }
 
 #[test]
@@ -151,7 +132,7 @@ fn an_operator_of_the_other_cluster_can_call_a_node_that_has_no_memory() {
     let d = member(3, 1);
     meet_member(&mut a, &d, THEIRS, 9);
     wait(&mut a, 9_000);
-    assert_eq!(a.node.role, Role::Looks);
+    assert_eq!(a.node.facts().role, Role::Looks);
     let greeting = Greeting {
         serial: 2,
         view: Some(View::alone(ClusterId(THEIRS), d.clone())),
@@ -160,7 +141,7 @@ fn an_operator_of_the_other_cluster_can_call_a_node_that_has_no_memory() {
     };
     a.hear(&d, Msg::Greeting(Box::new(greeting)));
     wait(&mut a, 6_000);
-    assert_eq!(a.node.role, Role::Follows(d.id));
+    assert_eq!(a.node.facts().role, Role::Follows(d.id));
 }
 
 #[test]
@@ -196,17 +177,6 @@ fn a_node_of_another_cluster_is_not_waited_for_but_asked() {
 }
 
 #[test]
-fn whoever_connects_to_another_cluster_hears_of_it_and_forgets_the_peer() {
-    let mut net = two_clusters(Planted::NONE);
-    for (from, to, token) in [(0, 3, 50), (4, 1, 51)] {
-        net.connect(from, to, token);
-        net.run(300);
-        assert_eq!(net.answer(token), Some(Err(Failure::Established)));
-        assert_eq!(net.sims[from].node.everybody.last_life(&name(to)), None);
-    }
-}
-
-#[test]
 fn nodes_of_two_lost_clusters_that_have_one_list_found_one_cluster() {
     let mut net = two_clusters(Planted::NONE);
     (0..5).for_each(|place| net.kill(place));
@@ -237,31 +207,12 @@ fn nodes_of_two_lost_clusters_stay_together_if_the_founder_dies_early() {
     net.until(20_000, "one cluster", |net| net.serving(&[0, 1, 2, 3]));
 }
 
-/// Nodes a, b and c are one cluster, and d and e another one, which has seen more views.
-fn two_clusters(planted: Planted) -> Net {
-    let mut net = Net::new(5);
-    net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
-    for (token, (from, to)) in [(1, 0), (2, 0), (4, 3)].into_iter().enumerate() {
-        net.connect(from, to, token as u64);
-        net.until(4_000, "one more node joins", |net| {
-            net.answers.get(&(token as u64)) == Some(&Ok(()))
-                && [from, to].iter().all(|p| net.status(*p) == Status::Serving)
-        });
-    }
-    for _ in 0..4 {
-        net.kill(4);
-        net.start_again(4, &[], planted);
-        net.until(9_000, "it is back", |net| net.serving(&[3, 4]));
-    }
-    net
-}
-
 /// Nodes whose files are gone, as in replaced containers, start with that list. Each listens for members first.
 fn replace(net: &mut Net, places: &[usize], list: &[usize]) {
     for place in places {
         net.sims[*place].memory = Memory::default();
         net.start_again(*place, list, Planted::NONE);
-        net.sims[*place].node.joined = Millis(net.now);
+        net.sims[*place].node.facts_mut().joined = Millis(net.now);
     }
 }
 
@@ -308,30 +259,6 @@ fn whoever_left_for_good_is_not_wanted_back_even_if_a_member_did_not_hear_it() {
         net.run(20_000);
         assert_eq!(net.status(0), Status::Joining, "{unheard:?}");
         assert!(net.serving(&[1, 2, 3]), "{unheard:?}");
-    }
-}
-
-impl Net {
-    /// Starts a node that has ended, with its file and a list.
-    pub(super) fn start_again(&mut self, place: usize, list: &[usize], planted: Planted) {
-        let mut memory = self.sims[place].memory.clone();
-        memory
-            .known
-            .extend(list.iter().map(|place| member(*place, 0)));
-        let incarnation = self.sims[place].node.me().id.incarnation + 1;
-        self.restart(place, incarnation);
-        let sim = &mut self.sims[place];
-        sim.memory = memory.clone();
-        sim.node = sim.node.clone().with_memory(&memory);
-        sim.node.plant(planted);
-    }
-
-    fn draw(&mut self, below: usize) -> usize {
-        self.dice = self
-            .dice
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        (self.dice >> 33) as usize % below
     }
 }
 

@@ -1,0 +1,65 @@
+//! Holds an operator's commands until they have a result. A command leaves only with its answer, so it gets exactly one.
+
+use super::facts::{Facts, PATIENCE_HEARTBEATS};
+use super::interface::{Effect, Failure, answer};
+use crate::protocol::types::Millis;
+
+/// The most commands that wait. Further ones fail at once, with `NoAnswer` or `Overtaken`.
+const COMMANDS_MAX: usize = 64;
+
+/// The waiting commands of one kind, oldest first. Each is about a `T`.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Commands<T>(Vec<Command<T>>);
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Command<T> {
+    pub(super) about: T,
+    token: u64,
+    until: Millis,
+}
+
+impl<T> Command<T> {
+    pub(super) fn is_late(&self, now: Millis) -> bool {
+        self.until <= now
+    }
+}
+
+impl<T> Default for Commands<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> Commands<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() >= COMMANDS_MAX
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Command<T>> {
+        self.0.iter()
+    }
+
+    pub(super) fn push(&mut self, facts: &Facts, about: T, token: u64) {
+        let until = facts.now + facts.heartbeats(PATIENCE_HEARTBEATS);
+        self.0.push(Command {
+            about,
+            token,
+            until,
+        });
+    }
+
+    /// Answers and removes the commands that match.
+    pub(super) fn answer(
+        &mut self,
+        matches: impl Fn(&Command<T>) -> bool,
+        result: &Result<(), Failure>,
+        out: &mut Vec<Effect>,
+    ) {
+        let done = self.0.extract_if(.., |command| matches(command));
+        out.extend(done.map(|command| answer(command.token, result.clone())));
+    }
+}

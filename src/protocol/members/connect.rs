@@ -1,0 +1,141 @@
+//! Answers an operator's `connect`: it succeeds when the peer is in this node's view, and otherwise says why the peer is not.
+//!
+//! Rule: **Connect** (founding).
+//!
+//! [`Connects`] owns the waiting commands, which outlast a life. It adds their peers to the contacts, and removes a peer of another
+//! cluster again. It reads what the other rules know of the peer.
+
+use super::commands::{Command, Commands};
+use super::contacts::Contacts;
+use super::everybody::Everybody;
+use super::facts::Facts;
+use super::foreign::Clusters;
+use super::greetings::Greetings;
+use super::interface::{Effect, Failure, answer};
+use super::messages::Role;
+use crate::protocol::types::{Millis, NodeId, NodeName};
+
+/// The `connect` commands that wait.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Connects(Commands<NodeId>);
+
+impl Connects {
+    /// Takes a command. Returns false if the command has failed at once.
+    pub(super) fn begin(
+        &mut self,
+        facts: &Facts,
+        contacts: &mut Contacts,
+        peer: NodeId,
+        token: u64,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let linked = facts.links.get(&peer);
+        if !facts.view.contains(&peer) && (linked.is_none() || self.0.is_full()) {
+            out.push(answer(token, Err(Failure::NoAnswer)));
+            return false;
+        }
+        if let Some(member) = linked {
+            contacts.list(facts.now, member);
+        }
+        self.0.push(facts, peer, token);
+        true
+    }
+
+    pub(super) fn waiting(&self) -> &Commands<NodeId> {
+        &self.0
+    }
+
+    /// Answers the connect commands that are decided: the peer is a member of this cluster, or of another one.
+    pub(super) fn answer_decided(
+        &mut self,
+        facts: &Facts,
+        contacts: &mut Contacts,
+        greetings: &Greetings,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.0.is_empty() {
+            return;
+        }
+        let is_member = |c: &Command<NodeId>| facts.view.named(&c.about.name).is_some();
+        self.0.answer(is_member, &Ok(()), out);
+        let clusters = Clusters {
+            facts,
+            contacts,
+            greetings,
+            connects: &self.0,
+        };
+        let elsewhere = greetings.iter().filter(|(id, greeting)| {
+            let theirs = greeting.view.as_ref();
+            theirs.is_some_and(|theirs| match facts.role {
+                Role::Member => theirs.cluster != facts.view.cluster,
+                Role::Looks | Role::Follows(_) => !clusters.may_join(id, greeting, theirs),
+            })
+        });
+        let elsewhere: Vec<&NodeId> = elsewhere.map(|(id, _)| id).collect();
+        let is_elsewhere = |c: &Command<NodeId>| elsewhere.contains(&&c.about);
+        self.fail(is_elsewhere, Failure::Established, contacts, out);
+    }
+
+    /// The peer of the oldest command that has taken too long.
+    pub(super) fn first_late(&self, now: Millis) -> Option<NodeId> {
+        let late = self.0.iter().find(|c| c.is_late(now));
+        late.map(|c| c.about.clone())
+    }
+
+    /// Fails the commands for `peer` that have taken too long.
+    pub(super) fn fail_late(
+        &mut self,
+        now: Millis,
+        peer: &NodeId,
+        failure: Failure,
+        contacts: &mut Contacts,
+        out: &mut Vec<Effect>,
+    ) {
+        let is_it = |c: &Command<NodeId>| c.is_late(now) && c.about == *peer;
+        self.fail(is_it, failure, contacts, out);
+    }
+
+    /// Fails the commands for `peer`, which knows a living node of this node's name.
+    pub(super) fn on_name_in_use(&mut self, peer: &NodeName, out: &mut Vec<Effect>) {
+        let failure = Err(Failure::NameInUse);
+        self.0.answer(|c| c.about.name == *peer, &failure, out);
+    }
+
+    /// Fails all commands, since this node leaves.
+    pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
+        self.0.answer(|_| true, &Err(Failure::Overtaken), out);
+    }
+
+    /// Fails the commands that match. A peer of another cluster is forgotten: it was a mistake to name it.
+    fn fail(
+        &mut self,
+        matches: impl Fn(&Command<NodeId>) -> bool,
+        failure: Failure,
+        contacts: &mut Contacts,
+        out: &mut Vec<Effect>,
+    ) {
+        if failure == Failure::Established {
+            for connect in self.0.iter().filter(|c| matches(c)) {
+                contacts.remove(&connect.about.name);
+            }
+        }
+        self.0.answer(matches, &Err(failure), out);
+    }
+}
+
+/// Why `peer` is not in this node's view yet. `unmet` are the members that it has not met.
+pub(super) fn why_late(peer: &NodeId, everybody: &Everybody, unmet: Vec<NodeName>) -> Failure {
+    let greeting = everybody.greetings.of(peer);
+    if greeting.is_some_and(|greeting| everybody.clusters.is_foreign(peer, greeting)) {
+        return Failure::Established;
+    }
+    let mut missing = everybody.missing();
+    missing.extend(unmet);
+    match missing.is_empty() {
+        true => Failure::NoAnswer,
+        false => Failure::Waits(missing),
+    }
+}
+
+#[cfg(test)]
+mod tests;

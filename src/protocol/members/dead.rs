@@ -1,0 +1,63 @@
+//! Keeps the lives that are certainly over. They never vote again, and no vote waits for their leases.
+//!
+//! Rule: **Known dead** (views).
+//!
+//! Silence and broken links prove no death. A member is known dead if a later life answers at its address, it said farewell, its
+//! guardian witnessed its end, an operator vouches for its end (`forget.rs`), it has lost the lock on its file (`files.rs`), or
+//! another member knows one of these things.
+//!
+//! [`Dead`] owns the list. It reads the view and the links.
+
+use super::links::Links;
+use crate::protocol::types::{Member, NodeId};
+use crate::protocol::view::View;
+
+/// At this limit, the node forgets the death that it learnt first, but never that of a member of the view.
+pub(super) const DEAD_MAX: usize = 256;
+
+/// The dead, in the order in which this node learnt of them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Dead(Vec<NodeId>);
+
+impl Dead {
+    /// Records a death, and returns whether it is news. The node `me` does not believe in its own death.
+    pub(super) fn add(&mut self, id: NodeId, me: &NodeId, view: &View) -> bool {
+        if id == *me || self.contains(&id) {
+            return false;
+        }
+        self.0.push(id);
+        if self.0.len() > DEAD_MAX
+            && let Some(first) = self.0.iter().position(|id| !view.contains(id))
+        {
+            self.0.remove(first);
+        }
+        true
+    }
+
+    pub(super) fn contains(&self, id: &NodeId) -> bool {
+        self.0.contains(id)
+    }
+
+    pub(super) fn ids(&self) -> &[NodeId] {
+        &self.0
+    }
+
+    /// The members of which a later life is linked, and whose death is not proven yet. The later life may claim any address, so
+    /// this node has to ask who answers at the member's address.
+    pub(super) fn unproven(&self, view: &View, links: &Links) -> Vec<Member> {
+        let is_replaced = |member: &&Member| {
+            let mut lives = links.lives_of(&member.id.name);
+            !self.contains(&member.id) && lives.any(|life| *life > member.id)
+        };
+        view.members.iter().filter(is_replaced).cloned().collect()
+    }
+}
+
+/// The member whose process is gone, since `peer`, a later life of its name, has answered at its address.
+pub(super) fn replaced_by(peer: &NodeId, view: &View) -> Option<NodeId> {
+    let old = &view.named(&peer.name)?.id;
+    (old < peer).then(|| old.clone())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,36 @@
+//! The pseudo-random numbers of one life of a node (splitmix64).
+
+/// A sequence of numbers that depends on its seed alone.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Dice {
+    seed: u64,
+    state: u64,
+}
+
+impl Dice {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { seed, state: seed }
+    }
+
+    /// A number that differs from node to node, and stays the same during a life.
+    pub(super) fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// The seed of dice that continue this sequence.
+    pub(super) fn next_seed(&self) -> u64 {
+        self.state
+    }
+
+    pub(super) fn roll(&mut self) -> u64 {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let x = self.state;
+        let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        x ^ (x >> 31)
+    }
+
+    pub(super) fn roll_below(&mut self, limit: u64) -> u64 {
+        self.roll() % limit.max(1)
+    }
+}

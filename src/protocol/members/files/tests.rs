@@ -1,0 +1,71 @@
+//! Tests what a node writes into its file, and what it reads in those of its machine.
+
+use crate::protocol::members::tests::*;
+
+#[test]
+fn a_restarted_node_finds_whom_it_knows_from_its_file() {
+    let mut net = Net::cluster(3);
+    for gone in [0, 1] {
+        net.kill(gone);
+    }
+    for gone in [0, 1] {
+        let memory = net.sims[gone].memory.clone();
+        net.restart(gone, 2);
+        net.sims[gone].node = net.sims[gone].node.clone().with_memory(&memory);
+    }
+    // The third node is out of reach for a while. The two others must not found a cluster without it.
+    net.isolate(&[2], &[0, 1]);
+    net.run(5_000);
+    assert_eq!(
+        (net.status(0), net.status(1)),
+        (Status::Joining, Status::Joining)
+    );
+    net.cut.clear();
+    net.until(8_000, "all are back", |net| net.serving(&[0, 1, 2]));
+}
+
+#[test]
+fn a_node_writes_down_whom_it_follows_before_it_says_so() {
+    breaks(Defect::FileLater, |planted| {
+        let mut a = Alone::listed(1, planted);
+        let b = member(1, 1);
+        a.step(Input::LinkUp(b.clone()));
+        let view = View::alone(ClusterId(7), b.clone());
+        let greeting = Greeting {
+            view: Some(view),
+            ..said(Role::Member)
+        };
+        let out = a.hear(&b, Msg::Greeting(Box::new(greeting)));
+        let told = out.iter().position(|e| {
+            matches!(
+                e,
+                Effect::Send {
+                    msg: Msg::Join { .. },
+                    ..
+                }
+            )
+        });
+        let written = out.iter().position(|e| match e {
+            Effect::Remember(memory) => memory.known.contains(&b),
+            _ => false,
+        });
+        assert!(told.is_some(), "{out:?}");
+        written.is_some_and(|written| Some(written) < told)
+    });
+}
+
+#[test]
+fn a_node_asks_those_of_its_machine_that_were_in_its_cluster() {
+    breaks(Defect::NeighboursUnasked, |planted| {
+        let mut a = Alone::listed(1, planted);
+        a.node.recall(Mark {
+            epoch: Epoch(17),
+            cluster: ClusterId(7),
+        });
+        a.step(Input::Neighbours(vec![
+            neighbour(1, true),
+            neighbour(2, false),
+        ]));
+        a.node.waiting_for() == [name(1)]
+    });
+}

@@ -1,0 +1,106 @@
+//! Carries out an operator's `forget`: the named nodes count as dead and nobody waits for them, unless this node still hears them.
+//!
+//! Rule: **Forget** (views).
+//!
+//! [`Forgets`] owns the waiting commands. It reads the facts and the health of the members, and marks names in the contacts.
+
+use super::commands::Commands;
+use super::contacts::Contacts;
+use super::facts::Facts;
+use super::health::Health;
+use super::interface::{Effect, Failure};
+use super::messages::Greeting;
+use crate::protocol::types::{Millis, NodeId, NodeName};
+use crate::protocol::view::View;
+
+/// The `forget` commands that wait until their members are voted out.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Forgets(Commands<Vec<NodeId>>);
+
+impl Forgets {
+    /// Ends the wait for these names, and returns the members among them, which are dead. After a failure nothing has changed.
+    pub(super) fn forget(
+        &self,
+        facts: &Facts,
+        health: &Health,
+        contacts: &mut Contacts,
+        names: &[NodeName],
+    ) -> Result<Vec<NodeId>, Failure> {
+        let objection = |name| objection(facts, health, contacts, name);
+        let full = self.0.is_full().then_some(Failure::Overtaken);
+        if let Some(failure) = names.iter().find_map(objection).or(full) {
+            return Err(failure);
+        }
+        let mut members = Vec::new();
+        for name in names {
+            let member = facts.view.named(name).map(|m| &m.id);
+            if let Some(last) = member.max(contacts.last_life(name)).cloned() {
+                contacts.forget(&last);
+            }
+            members.extend(member.cloned());
+        }
+        Ok(members)
+    }
+
+    /// Answers the command `token` as soon as these members are out of the view.
+    pub(super) fn wait_for(
+        &mut self,
+        facts: &Facts,
+        members: Vec<NodeId>,
+        token: u64,
+        out: &mut Vec<Effect>,
+    ) {
+        self.0.push(facts, members, token);
+        self.answer_decided(&facts.view, out);
+    }
+
+    /// Answers the forget commands whose nodes are no longer in the view.
+    pub(super) fn answer_decided(&mut self, view: &View, out: &mut Vec<Effect>) {
+        let are_out = |ids: &[NodeId]| !ids.iter().any(|id| view.contains(id));
+        self.0.answer(|c| are_out(&c.about), &Ok(()), out);
+    }
+
+    /// Fails the commands that have taken too long, since the `missing` nodes do not answer.
+    pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
+        let failure = Err(Failure::Waits(missing));
+        self.0.answer(|c| c.is_late(now), &failure, out);
+    }
+
+    /// Fails all commands, since this life ends.
+    pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
+        self.0.answer(|_| true, &Err(Failure::Overtaken), out);
+    }
+}
+
+/// The members that are dead by the word of the sender's operator. An operator can say on any node that a member is gone, also on
+/// one that is about to join.
+pub(super) fn vouched_for(facts: &Facts, health: &Health, greeting: &Greeting) -> Vec<NodeId> {
+    let is_gone = |id: &&NodeId| facts.view.contains(id) && !health.heard_lately(facts, id);
+    greeting.forgotten.iter().filter(is_gone).cloned().collect()
+}
+
+/// Why that name cannot be forgotten.
+fn objection(
+    facts: &Facts,
+    health: &Health,
+    contacts: &Contacts,
+    name: &NodeName,
+) -> Option<Failure> {
+    let member = facts.view.named(name).map(|m| &m.id);
+    let lives = match member {
+        // After a lease without a word from a member, answers name it as missing. From then on we believe the operator.
+        Some(id) => health.seems_alive(facts, id) && health.heard_lately(facts, id),
+        None => facts.links.has_name(name),
+    };
+    if *name == facts.me.id.name {
+        Some(Failure::Myself)
+    } else if lives {
+        Some(Failure::Alive(name.clone()))
+    } else {
+        let known = member.or(contacts.last_life(name));
+        known.is_none().then(|| Failure::Unknown(name.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

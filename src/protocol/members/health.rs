@@ -1,0 +1,248 @@
+//! Finds the members that have failed: those that are silent, refuse connections, or cannot hear each other.
+//!
+//! Rule: **Suspicion** (views).
+//!
+//! [`Health`] owns what this node has heard of each other member. It reads the facts, dials members, and hangs up on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::facts::Facts;
+use super::interface::Effect;
+use crate::protocol::types::{Epoch, Millis, NodeId, NodeName};
+
+/// The health of the other members of the view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Health {
+    peers: BTreeMap<NodeId, Peer>,
+    /// The epoch that admitted this node; see [`Peer::admitted`].
+    admitted: Epoch,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Peer {
+    addr: Arc<str>,
+    /// When its last message arrived, its link came up, or it became a member.
+    heard: Millis,
+    /// Whether its address refuses connections.
+    refused: bool,
+    /// The members that it does not hear, as of its last ping.
+    unheard: Vec<NodeId>,
+    /// The epoch that admitted it. If a link is broken and nothing else decides which end to evict, the newer one goes.
+    admitted: Epoch,
+    unlinked_since: Option<Millis>,
+    /// When this node last hung up on it.
+    hung_up: Millis,
+}
+
+impl Health {
+    pub(super) fn new(facts: &Facts) -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            admitted: facts.view.epoch,
+        }
+    }
+
+    /// Starts to watch the members of the view just installed. A new member has the full time until it is suspected.
+    pub(super) fn install(&mut self, facts: &Facts, was_member: bool) {
+        let (now, epoch) = (facts.now, facts.view.epoch);
+        let mut before = std::mem::take(&mut self.peers);
+        if !was_member {
+            self.admitted = epoch;
+        }
+        for member in facts.view.members.iter().filter(|m| m.id != facts.me.id) {
+            let mut peer = before.remove(&member.id).unwrap_or_else(|| Peer {
+                addr: member.addr.clone(),
+                heard: now,
+                refused: false,
+                unheard: Vec::new(),
+                admitted: if was_member { epoch } else { Epoch(0) },
+                unlinked_since: None,
+                hung_up: Millis(0),
+            });
+            peer.unheard.clear();
+            peer.unlinked_since = match facts.links.contains(&member.id) {
+                true => None,
+                false => peer.unlinked_since.or(Some(now)),
+            };
+            self.peers.insert(member.id.clone(), peer);
+        }
+    }
+
+    /// Records a sign of life of a member.
+    pub(super) fn hear(&mut self, now: Millis, from: &NodeId) {
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.heard = now;
+            peer.refused = false;
+        }
+    }
+
+    /// Takes a pause of this process off the silence of each member, since this node could not hear it meanwhile.
+    pub(super) fn on_pause(&mut self, now: Millis, pause: Millis) {
+        for peer in self.peers.values_mut() {
+            peer.heard = (peer.heard + pause).min(now);
+        }
+    }
+
+    /// Records which members `from` does not hear.
+    pub(super) fn on_report(&mut self, facts: &Facts, from: &NodeId, mut unheard: Vec<NodeId>) {
+        unheard.retain(|id| id != from && facts.view.contains(id));
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.unheard = BTreeSet::from_iter(unheard).into_iter().collect();
+        }
+    }
+
+    pub(super) fn on_link_up(&mut self, id: &NodeId) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.unlinked_since = None;
+        }
+    }
+
+    pub(super) fn on_link_down(
+        &mut self,
+        facts: &Facts,
+        id: &NodeId,
+        refused: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(peer) = self.peers.get_mut(id) else {
+            return;
+        };
+        peer.refused |= refused;
+        peer.unlinked_since.get_or_insert(facts.now);
+        if !refused {
+            self.dial_missing(facts, out);
+        }
+    }
+
+    /// Records that nobody listens at the address of `name`. If this is a member that is not linked, its process is gone.
+    pub(super) fn on_refused_dial(&mut self, facts: &Facts, name: &NodeName, addr: &str) {
+        let member = facts.view.named(name);
+        let peer = member.and_then(|member| self.peers.get_mut(&member.id));
+        if let Some(peer) = peer.filter(|it| *it.addr == *addr && it.unlinked_since.is_some()) {
+            peer.refused = true;
+        }
+    }
+
+    /// Dials members that are not linked. The lower name dials at once, the higher one only after two heartbeats, so that
+    /// normally only one side dials.
+    pub(super) fn dial_missing(&self, facts: &Facts, out: &mut Vec<Effect>) {
+        let patience = facts.heartbeats(2);
+        for (id, peer) in &self.peers {
+            let Some(since) = peer.unlinked_since else {
+                continue;
+            };
+            if facts.me.id.name < id.name || facts.now - since >= patience {
+                out.push(Effect::Dial {
+                    name: id.name.clone(),
+                    addr: peer.addr.clone(),
+                });
+            }
+        }
+    }
+
+    /// Closes the links to silent members, so that they are dialled again, and the links to dead nodes outside of the view.
+    pub(super) fn hang_up_silent(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
+        for (id, peer) in &mut self.peers {
+            let last = peer.heard.max(peer.hung_up);
+            if facts.links.contains(id) && facts.now - last >= facts.timings().suspicion {
+                peer.hung_up = facts.now;
+                out.push(Effect::Hangup(id.clone()));
+            }
+        }
+        let dead = facts
+            .links
+            .ids()
+            .filter(|id| facts.dead.contains(id) && !facts.view.contains(id));
+        out.extend(dead.cloned().map(Effect::Hangup));
+    }
+
+    /// Whether `id` is another member of the view.
+    pub(super) fn watches(&self, id: &NodeId) -> bool {
+        self.peers.contains_key(id)
+    }
+
+    /// Whether `id`, a member, has been silent for too long or refuses connections.
+    pub(super) fn suspects(&self, facts: &Facts, id: &NodeId) -> bool {
+        self.peers
+            .get(id)
+            .is_some_and(|h| h.refused || facts.now - h.heard >= facts.timings().suspicion)
+    }
+
+    /// Whether that member is neither known dead nor suspected.
+    pub(super) fn seems_alive(&self, facts: &Facts, id: &NodeId) -> bool {
+        !facts.dead.contains(id) && !self.suspects(facts, id)
+    }
+
+    /// Whether that member has been heard within the time for which a lease lasts.
+    pub(super) fn heard_lately(&self, facts: &Facts, id: &NodeId) -> bool {
+        let peer = self.peers.get(id);
+        peer.is_some_and(|peer| facts.now - peer.heard < facts.timings().lease)
+    }
+
+    /// Whether all members are linked, and none has been silent for half of the suspicion time.
+    pub(super) fn is_calm(&self, facts: &Facts) -> bool {
+        let soon = facts.timings().suspicion.0 / 2;
+        let mut peers = self.peers.values();
+        peers.all(|it| it.unlinked_since.is_none() && (facts.now - it.heard).0 < soon)
+    }
+
+    /// The members that this node does not hear.
+    pub(super) fn unheard(&self, facts: &Facts) -> Vec<NodeId> {
+        self.peers
+            .keys()
+            .filter(|id| self.suspects(facts, id))
+            .cloned()
+            .collect()
+    }
+
+    /// The members that can form the next view: all that are not known dead, minus the member with the most broken links,
+    /// again and again until all that are left hear each other. Ties go against the member that was admitted last, then
+    /// against one that this node itself suspects, then against the last by identity. A lost link counts as broken before
+    /// the suspicion time if another member does not hear that peer either: a node that notices a death late must not evict
+    /// one that noticed it early.
+    pub(super) fn survivors(&self, facts: &Facts) -> Vec<NodeId> {
+        let mut stay: Vec<&NodeId> = facts.living().collect();
+        let mut broken: BTreeSet<(&NodeId, &NodeId)> = BTreeSet::new();
+        for (id, peer) in self.peers.iter().filter(|(id, _)| !facts.dead.contains(id)) {
+            let reported = self.peers.values().any(|other| other.unheard.contains(id));
+            if self.suspects(facts, id) || peer.unlinked_since.is_some() && reported {
+                broken.insert(pair(&facts.me.id, id));
+            } else {
+                // This node hears the member, so it believes the report about others.
+                broken.extend(
+                    peer.unheard
+                        .iter()
+                        .filter(|u| !facts.dead.contains(u))
+                        .map(|u| pair(id, u)),
+                );
+            }
+        }
+        while !broken.is_empty() {
+            let missing = |id: &NodeId| broken.iter().filter(|(a, b)| *a == id || *b == id).count();
+            let worst = stay.iter().max_by_key(|id| {
+                (
+                    missing(id),
+                    self.admitted(id),
+                    self.suspects(facts, id),
+                    **id,
+                )
+            });
+            let Some(worst) = worst.copied() else { break };
+            stay.retain(|id| *id != worst);
+            broken.retain(|(a, b)| *a != worst && *b != worst);
+        }
+        stay.into_iter().cloned().collect()
+    }
+
+    fn admitted(&self, id: &NodeId) -> Epoch {
+        self.peers.get(id).map_or(self.admitted, |it| it.admitted)
+    }
+}
+
+fn pair<'a>(a: &'a NodeId, b: &'a NodeId) -> (&'a NodeId, &'a NodeId) {
+    if a < b { (a, b) } else { (b, a) }
+}
+
+#[cfg(test)]
+mod tests;

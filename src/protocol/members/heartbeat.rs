@@ -1,0 +1,130 @@
+//! Pings the members and answers their pings. The pongs make the lease, and the pings tell which members their sender cannot hear.
+//!
+//! Rule: **Heartbeat** (lease).
+//!
+//! [`Heartbeat`] owns the rhythm, and what the pings have told. [`Pinger`] lists what the rule may touch.
+
+use std::collections::BTreeSet;
+
+use super::facts::Facts;
+use super::health::Health;
+use super::interface::{Effect, send};
+use super::messages::{Msg, Pong};
+use crate::protocol::lease::Lease;
+use crate::protocol::types::{Millis, NodeId};
+
+/// When this node pings, and what its pings have told.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Heartbeat {
+    next: Millis,
+    count: u64,
+    /// The unheard members, as last told to all.
+    unheard: Vec<NodeId>,
+    /// The members whose first ping of this view was answered with a ping, too.
+    pinged_back: BTreeSet<NodeId>,
+}
+
+impl Heartbeat {
+    /// Begins the next heartbeat if it is due, and returns whether it was.
+    pub(super) fn beat(&mut self, facts: &Facts) -> bool {
+        // Ticks may come a moment early or late. A heartbeat does not wait for the next one because of that.
+        let heartbeat = facts.timings().heartbeat;
+        if facts.now + Millis(heartbeat.0 / 8) < self.next {
+            return false;
+        }
+        // After a late tick, the next heartbeat comes at its usual time.
+        self.next = (self.next + heartbeat).max(facts.now + Millis(heartbeat.0 / 2));
+        self.count += 1;
+        true
+    }
+
+    /// True during one of every `period` heartbeats.
+    pub(super) fn every(&self, period: u64) -> bool {
+        self.count.is_multiple_of(period)
+    }
+
+    /// Begins a new view, in which no member has pinged yet.
+    pub(super) fn install(&mut self) {
+        self.pinged_back.clear();
+    }
+
+    /// Keeps the rhythm for the next life of this node, and nothing else.
+    pub(super) fn next_life(&self) -> Self {
+        Self {
+            next: self.next,
+            count: self.count,
+            ..Self::default()
+        }
+    }
+}
+
+/// Sends and receives the pings and pongs of the installed view.
+pub(super) struct Pinger<'a> {
+    pub(super) heartbeat: &'a mut Heartbeat,
+    pub(super) lease: &'a mut Lease,
+    pub(super) facts: &'a Facts,
+    pub(super) health: &'a Health,
+}
+
+impl Pinger<'_> {
+    /// Answers the ping of a member that has the same view.
+    pub(super) fn on_ping(
+        &mut self,
+        from: &NodeId,
+        sent: Millis,
+        can_wait: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        if can_wait {
+            return self.lease.owe(from, sent);
+        }
+        if !self.lease.ponged(self.facts.now, from) {
+            return;
+        }
+        let epoch = self.facts.view.epoch;
+        out.push(send(from, Msg::Pong(Pong { epoch, sent })));
+        // The sender installed the view later than this node, and did not pong this node's first ping. So ping it again
+        // at once, not with the next heartbeat.
+        if self.heartbeat.pinged_back.insert(from.clone()) {
+            self.ping(from, out);
+        }
+    }
+
+    pub(super) fn on_pong(&mut self, from: &NodeId, pong: Pong) {
+        if pong.epoch == self.facts.view.epoch {
+            self.lease.pong(self.facts.now, from, pong.sent);
+        }
+    }
+
+    /// Pings all members as soon as the list of unheard members changes. The others need to know of a broken link at once,
+    /// not with the next heartbeat.
+    pub(super) fn tell_unheard(&mut self, out: &mut Vec<Effect>) {
+        if self.health.unheard(self.facts) != self.heartbeat.unheard {
+            self.ping_all(out);
+        }
+    }
+
+    pub(super) fn ping_all(&mut self, out: &mut Vec<Effect>) {
+        let facts = self.facts;
+        self.heartbeat.unheard = self.health.unheard(facts);
+        for id in facts.view.ids().filter(|id| facts.links.contains(id)) {
+            self.ping(id, out);
+        }
+    }
+
+    pub(super) fn ping(&mut self, to: &NodeId, out: &mut Vec<Effect>) {
+        let unheard = self.heartbeat.unheard.clone();
+        let (epoch, sent) = (self.facts.view.epoch, self.facts.now);
+        let owed = self.lease.pay(sent, to);
+        out.push(send(
+            to,
+            Msg::Ping {
+                epoch,
+                sent,
+                unheard,
+                pong: owed.map(|sent| Pong { epoch, sent }),
+                can_wait: self.lease.can_wait(sent, to),
+            },
+        ));
+    }
+}

@@ -1,0 +1,238 @@
+//! Reports what may be lost with members that vanish and, if the terms say so, refuses to go on until an operator accepts the loss.
+//!
+//! Rule: **Possible loss** (views).
+//!
+//! [`Losses`] owns who has handed over, who had copies, and the reports. It reads the facts, the health of the members and the
+//! greetings.
+
+use std::collections::BTreeSet;
+
+use super::copies::Copies;
+use super::facts::Facts;
+use super::greetings::Greetings;
+use super::health::Health;
+use super::interface::{Effect, Failure, send};
+use super::messages::Msg;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
+use crate::protocol::view::View;
+
+/// At this limit, the node forgets the oldest reported loss.
+const LOSSES_MAX: usize = 16;
+
+/// The possible losses, and what this node needs to find the next one.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Losses {
+    /// Members that said farewell after they had handed over: they do not count as lost.
+    handed_over: BTreeSet<NodeId>,
+    /// Those of them that handed over in the installed view, and helped no other node to go on without this one.
+    parted: BTreeSet<NodeId>,
+    copies: Copies,
+    reports: Vec<(Epoch, Vec<NodeId>)>,
+    /// The epoch of the last loss that an operator has to accept.
+    refusing: Option<Epoch>,
+    /// The epoch of the last loss that an operator has accepted.
+    accepted: Option<Epoch>,
+}
+
+/// What a new view costs, as judged in the view before.
+pub(super) enum Toll {
+    /// This node gives up a cluster of itself alone for another one, and loses nothing.
+    Joined,
+    /// The view follows the one before.
+    Continued {
+        /// The members that count as lost.
+        vanished: Vec<Member>,
+        /// Whether less than a majority goes on.
+        after_loss: bool,
+    },
+}
+
+impl Losses {
+    pub(super) fn reports(&self) -> &[(Epoch, Vec<NodeId>)] {
+        &self.reports
+    }
+
+    /// The epoch of the loss because of which this node answers nobody.
+    pub(super) fn refusing(&self) -> Option<Epoch> {
+        self.refusing
+    }
+
+    pub(super) fn handed_over(&self) -> &BTreeSet<NodeId> {
+        &self.handed_over
+    }
+
+    /// Records that a member has handed over, and has named `epoch` in its farewell. A leaver that could not hand over counts as
+    /// lost: the node with the only other copy may be lost as well.
+    pub(super) fn on_hand_over(&mut self, facts: &Facts, from: &NodeId, epoch: Epoch) {
+        self.handed_over.insert(from.clone());
+        if epoch == facts.view.epoch || facts.planted.has(Defect::PartedBefore) {
+            self.parted.insert(from.clone());
+        }
+    }
+
+    /// Records the hand-overs that another member knows of.
+    pub(super) fn learn_hand_overs(&mut self, view: &View, ids: Vec<NodeId>) {
+        let members = ids.into_iter().filter(|id| view.contains(id));
+        self.handed_over.extend(members);
+    }
+
+    pub(super) fn on_synced(&mut self, view: &View) {
+        self.copies.complete(view);
+    }
+
+    /// The members of the installed `view` that `next` leaves out, each with whether it went without notice and so may come back.
+    ///
+    /// A node that leaves tells each linked node whether it leaves for good. If this node did not hear that, it expects nobody back:
+    /// the others did hear it.
+    pub(super) fn departures<'a>(
+        &self,
+        view: &'a View,
+        next: &View,
+    ) -> impl Iterator<Item = (&'a NodeId, bool)> {
+        let gave_notice = |id| view.leaving.contains(id) || self.handed_over.contains(id);
+        let gone = view.ids().filter(|id| !next.contains(id));
+        gone.map(move |id| (id, !gave_notice(id)))
+    }
+
+    /// Judges which members count as lost if the view `next` replaces the installed one.
+    ///
+    /// After a loss of the majority, only those are left out that said farewell in the very view that this node was in, after they
+    /// had handed over there. What such a leaver had, the others have as well, and it has served nobody since. A farewell from a
+    /// later view proves the opposite: the leaver went on without this node, and may have served.
+    pub(super) fn toll_of(&self, facts: &Facts, health: &Health, next: &View) -> Toll {
+        if next.cluster != facts.view.cluster {
+            return Toll::Joined;
+        }
+        let after_loss = next.epoch.is_after_loss(facts.view.epoch);
+        let left_well = |id: &NodeId| match after_loss {
+            true => self.parted.contains(id),
+            false => self.left_well(facts, health, id),
+        };
+        let gone = facts.view.members.iter().filter(|m| !next.contains(&m.id));
+        let vanished = gone.filter(|m| !left_well(&m.id)).cloned().collect();
+        Toll::Continued {
+            vanished,
+            after_loss,
+        }
+    }
+
+    /// Books the toll of the view just installed, and reports a possible loss.
+    pub(super) fn install(&mut self, facts: &Facts, toll: Toll, out: &mut Vec<Effect>) {
+        match toll {
+            Toll::Joined => self.copies.join(&facts.view, &facts.me.id),
+            Toll::Continued {
+                vanished,
+                after_loss,
+            } => {
+                self.copies.vanish(&vanished, &facts.view);
+                self.report(facts, &vanished, after_loss, out);
+            }
+        }
+        self.handed_over.retain(|id| facts.view.contains(id));
+        self.parted.clear();
+    }
+
+    /// Refuses to found a cluster if an operator has yet to accept the loss of the `former` one. Returns whether it refuses.
+    pub(super) fn refuse_founding(&mut self, facts: &Facts, former: Option<Epoch>) -> bool {
+        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
+            && former > self.accepted
+            && !facts.planted.has(Defect::LossUntold);
+        if refuses {
+            self.refusing = former;
+        }
+        refuses
+    }
+
+    /// Stops refusing, since this node follows a leader. The leader says whether there is a loss to accept.
+    pub(super) fn on_follow(&mut self) {
+        self.refusing = None;
+    }
+
+    /// Accepts the loss because of which this node, or a node linked with it, refuses to answer.
+    pub(super) fn accept(
+        &mut self,
+        facts: &Facts,
+        greetings: &Greetings,
+        token: u64,
+        out: &mut Vec<Effect>,
+    ) {
+        let theirs = greetings.iter().filter_map(|(_, g)| g.refuses);
+        let losses = std::mem::take(&mut self.reports);
+        let result = match self.refusing.into_iter().chain(theirs).max() {
+            Some(epoch) => {
+                self.on_accepted(epoch);
+                // A node that does not get this message keeps refusing, and its operator can accept the loss there.
+                let all = facts.links.ids();
+                out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
+                Ok(())
+            }
+            // The loss was only reported, and the report is removed now.
+            None if !losses.is_empty() => Ok(()),
+            None => Err(Failure::NoLoss),
+        };
+        out.push(Effect::Answer { token, result });
+    }
+
+    /// Records that an operator has accepted all losses up to `epoch`.
+    pub(super) fn on_accepted(&mut self, epoch: Epoch) {
+        self.reports.retain(|(since, _)| *since > epoch);
+        if self.refusing.is_some_and(|since| since <= epoch) {
+            self.refusing = None;
+            self.accepted = self.accepted.max(Some(epoch));
+        }
+    }
+
+    /// Keeps the reports and the operator's acceptance for the next life of this node.
+    pub(super) fn into_next_life(self) -> Self {
+        Self {
+            reports: self.reports,
+            accepted: self.accepted,
+            ..Self::default()
+        }
+    }
+
+    /// Whether `id`, which is not in the next view, left without a loss of data. A leaver that was alive until then had
+    /// handed over: the proposer saw the barrier complete, though this node may hear of that later than of the view.
+    fn left_well(&self, facts: &Facts, health: &Health, id: &NodeId) -> bool {
+        let had_time = facts.synced || health.seems_alive(facts, id);
+        self.handed_over.contains(id) || (facts.view.leaving.contains(id) && had_time)
+    }
+
+    /// Reports a possible loss. There are two cases: all holders of a copy may have vanished since the last complete barrier,
+    /// or less than a majority goes on, and the others may have served without it.
+    ///
+    /// The others can have served only if half of the members vanished, or more. With fewer, they needed the vote of a node that
+    /// `parted` for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
+    fn report(
+        &mut self,
+        facts: &Facts,
+        vanished: &[Member],
+        after_loss: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        let parted = self.parted.iter().filter(|id| !facts.view.contains(id));
+        let before = facts.view.members.len() + vanished.len() + parted.count();
+        let after_loss = after_loss && 2 * vanished.len() >= before;
+
+        if vanished.is_empty()
+            || self.copies.stand(facts.terms.backups(), &facts.view) && !after_loss
+        {
+            return;
+        }
+        let nodes: Vec<NodeId> = self.copies.vanished().cloned().collect();
+        let epoch = facts.view.epoch;
+        if self.reports.len() == LOSSES_MAX {
+            self.reports.remove(0);
+        }
+        self.reports.push((epoch, nodes.clone()));
+        let untold = after_loss && facts.planted.has(Defect::LossUntold);
+        if facts.terms.on_possible_loss() == OnPossibleLoss::Refuse && !untold {
+            self.refusing = Some(epoch);
+        }
+        out.push(Effect::PossibleLoss { epoch, nodes });
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! Holds the state of all rules, and lends each rule what it may touch.
+//!
+//! Only this file and its folder see the whole of [`Members`]. They call the rules in order, and carry out their decisions: `inputs`
+//! passes each input on, `views` leads from a wish to an install, `life` from the start of a life to its end, and `report` answers
+//! the driver's questions.
+
+use super::admission::Admission;
+use super::connect::Connects;
+use super::contacts::Contacts;
+use super::dice::Dice;
+use super::entry::Entry;
+use super::everybody::{Everybody, RollCall};
+use super::facts::Facts;
+use super::foreign::{Clusters, Doubts};
+use super::forget::Forgets;
+use super::greetings::Greetings;
+use super::health::Health;
+use super::heartbeat::{Heartbeat, Pinger};
+use super::interface::Memory;
+use super::leave::Leave;
+use super::loss::Losses;
+use super::news::Outvoted;
+use super::serving::Serving;
+use super::terms::{InForce, Timings};
+use super::turn::Turn;
+use super::vote::Vote;
+use super::wish::Wishes;
+use crate::protocol::defect::Planted;
+use crate::protocol::lease::Lease;
+use crate::protocol::types::{ClusterId, Member, Millis, OnPossibleLoss, Terms};
+use crate::protocol::view::View;
+
+mod inputs;
+mod life;
+mod report;
+#[cfg(test)]
+mod tests;
+mod views;
+
+/// One node's membership machine. See the [module's documentation](super).
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Members {
+    facts: Facts,
+    dice: Dice,
+
+    health: Health,
+    heartbeat: Heartbeat,
+    lease: Lease,
+    serving: Serving,
+
+    wishes: Wishes,
+    turn: Turn,
+    vote: Vote,
+    outvoted: Option<Outvoted>,
+    losses: Losses,
+
+    contacts: Contacts,
+    greetings: Greetings,
+    doubts: Doubts,
+    roll_call: RollCall,
+    entry: Entry,
+    admission: Admission,
+
+    connects: Connects,
+    forgets: Forgets,
+    leave: Option<Leave>,
+    /// Whether this node has said farewell. It handles no input after that.
+    stopped: bool,
+}
+
+impl Members {
+    /// A node that starts, alone. `cluster` names the cluster that it may found. `seed` must be different on each node: the
+    /// backoff of proposals and all random numbers of this node depend on it.
+    pub fn new(
+        mut me: Member,
+        cluster: ClusterId,
+        timings: Timings,
+        backups: usize,
+        seed: u64,
+    ) -> Self {
+        me.terms = Terms {
+            lease: timings.lease,
+            promise: timings.promise,
+            backups: backups as u64,
+            ..me.terms
+        };
+        Self::alone(Facts::new(me, cluster, timings), seed)
+    }
+
+    /// Sets what this node knows at its start, from its configuration and from its last process.
+    #[must_use]
+    pub fn with_memory(mut self, memory: &Memory) -> Self {
+        self.contacts.recall(self.facts.now, memory);
+        self
+    }
+
+    /// Sets what this node does after a possible loss. The default is to go on.
+    #[must_use]
+    pub fn with_on_possible_loss(mut self, on_possible_loss: OnPossibleLoss) -> Self {
+        let facts = &mut self.facts;
+        facts.me.terms.on_possible_loss = on_possible_loss;
+        facts.terms = InForce::new(facts.terms.started(), facts.me.terms);
+        facts.view = View::alone(facts.view.cluster, facts.me.clone());
+        self
+    }
+
+    /// Sets how many nodes begin a cluster, this one included, whatever their names are. 0: all nodes of the list begin it.
+    #[must_use]
+    pub fn with_begin(mut self, begin_with: usize) -> Self {
+        self.roll_call = RollCall::new(begin_with);
+        self
+    }
+
+    /// Sets for how long this node remembers others that cannot be reached.
+    #[must_use]
+    pub fn with_absence(mut self, absence: Millis) -> Self {
+        self.contacts.set_absence(absence);
+        self
+    }
+
+    /// Breaks a rule on purpose; only builds with debug assertions have something to plant.
+    #[doc(hidden)]
+    pub fn plant(&mut self, planted: impl Into<Planted>) {
+        self.facts.planted = planted.into();
+        self.vote.plant(self.facts.planted);
+        self.lease.plant(self.facts.planted);
+    }
+
+    /// A life that knows nobody.
+    fn alone(facts: Facts, seed: u64) -> Self {
+        let mut lease = Lease::new(facts.me.id.clone());
+        lease.install(Millis(0), &facts.view);
+        lease.plant(facts.planted);
+        Self {
+            dice: Dice::new(seed),
+            health: Health::new(&facts),
+            heartbeat: Heartbeat::default(),
+            lease,
+            serving: Serving::default(),
+            wishes: Wishes::default(),
+            turn: Turn::default(),
+            vote: Vote::new(&facts),
+            outvoted: None,
+            losses: Losses::default(),
+            contacts: Contacts::default(),
+            greetings: Greetings::default(),
+            doubts: Doubts::default(),
+            roll_call: RollCall::new(0),
+            entry: Entry::default(),
+            admission: Admission::default(),
+            connects: Connects::default(),
+            forgets: Forgets::default(),
+            leave: None,
+            stopped: false,
+            facts,
+        }
+    }
+
+    fn pinger(&mut self) -> Pinger<'_> {
+        Pinger {
+            heartbeat: &mut self.heartbeat,
+            lease: &mut self.lease,
+            facts: &self.facts,
+            health: &self.health,
+        }
+    }
+
+    fn clusters(&self) -> Clusters<'_> {
+        Clusters {
+            facts: &self.facts,
+            contacts: &self.contacts,
+            greetings: &self.greetings,
+            connects: self.connects.waiting(),
+        }
+    }
+
+    fn everybody(&self) -> Everybody<'_> {
+        Everybody {
+            roll_call: &self.roll_call,
+            facts: &self.facts,
+            contacts: &self.contacts,
+            greetings: &self.greetings,
+            clusters: self.clusters(),
+        }
+    }
+
+    fn refuses_loss(&self) -> bool {
+        self.losses.refusing().is_some()
+    }
+}

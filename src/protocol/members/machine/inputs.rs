@@ -1,0 +1,318 @@
+//! Passes each input to the rules that it concerns, and then lets the rules act that wait for a condition.
+
+use super::Members;
+use crate::protocol::defect::Defect;
+use crate::protocol::growing::NotKnown;
+use crate::protocol::members::connect;
+use crate::protocol::members::contacts::NAMES_MAX;
+use crate::protocol::members::dead;
+use crate::protocol::members::entry::{self, JOIN_HEARTBEATS};
+use crate::protocol::members::files;
+use crate::protocol::members::greetings::GREETING_HEARTBEATS;
+use crate::protocol::members::interface::{Effect, Failure, Input, Neighbour, answer, refused};
+use crate::protocol::members::leave::Leave;
+use crate::protocol::members::messages::{Msg, Refusal, Role};
+use crate::protocol::members::news;
+use crate::protocol::members::sound;
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+
+/// After how many heartbeats an [`Effect::Identify`] is repeated.
+const IDENTIFY_HEARTBEATS: u64 = 5;
+
+impl Members {
+    /// Handles one input at the time `now` of this node's clock, and appends the effects to `out`.
+    pub fn handle(&mut self, now: Millis, input: Input, out: &mut Vec<Effect>) {
+        if self.stopped {
+            return;
+        }
+        if let Some(pause) = self.facts.advance(now) {
+            self.health.on_pause(now, pause);
+            self.greetings.on_pause(pause);
+        }
+        // Heartbeats change nothing that the entry into a cluster depends on.
+        let is_heartbeat = matches!(
+            &input,
+            Input::Message {
+                msg: Msg::Ping { .. } | Msg::Pong(_),
+                ..
+            }
+        );
+        self.on_input(input, out);
+        if self.stopped {
+            return;
+        }
+        self.pinger().tell_unheard(out);
+        self.drive_leave(out);
+        if self.stopped {
+            return;
+        }
+        if !is_heartbeat {
+            self.drive_entry(out);
+        }
+        self.drive_proposal(out);
+        let refuses = self.refuses_loss();
+        self.serving.update(&self.facts, &self.lease, refuses, out);
+    }
+
+    fn on_input(&mut self, input: Input, out: &mut Vec<Effect>) {
+        let facts = &self.facts;
+        match input {
+            Input::Tick => self.on_tick(out),
+            Input::LinkUp(peer) => self.on_link_up(&peer, out),
+            Input::LinkDown { peer, refused } => self.on_link_down(&peer, refused, out),
+            Input::Message { from, msg } => {
+                if let Err(reason) = self.on_message(&from, msg, out) {
+                    out.push(refused(&from, reason));
+                }
+            }
+            Input::Connect { peer, token } => {
+                let contacts = &mut self.contacts;
+                if self.connects.begin(facts, contacts, peer, token, out) {
+                    self.entry.on_connect(facts.now);
+                }
+            }
+            Input::Forget { names, token } => self.on_forget(&names, token, out),
+            Input::AcceptLoss { token } => self.losses.accept(facts, &self.greetings, token, out),
+            Input::Leave { for_good, token } => match self.leave {
+                Some(_) => out.push(answer(token, Err(Failure::NotMember))),
+                None => self.leave = Some(Leave::new(facts.now, for_good, token)),
+            },
+            Input::Synced { epoch, complete } => {
+                if epoch == facts.view.epoch && complete {
+                    self.losses.on_synced(&facts.view);
+                    self.facts.on_synced();
+                }
+            }
+            Input::Stop { for_good } => self.stop(false, for_good, out),
+            Input::DialRefused { name, addr } => {
+                self.contacts.on_refused_dial(&name);
+                self.health.on_refused_dial(facts, &name, &addr);
+            }
+            Input::Died(id) => {
+                if facts.view.contains(&id) {
+                    self.mark_dead(id, out);
+                }
+            }
+            Input::Stale { known } => self.on_stale(known, out),
+            Input::Renew(epoch) => self.wishes.renew(facts, epoch),
+            Input::Answered { called, peer } => {
+                if called != peer.id.name {
+                    self.contacts.learn_alias(facts, &called, &peer);
+                } else if let Some(old) = dead::replaced_by(&peer.id, &facts.view) {
+                    self.mark_dead(old, out);
+                }
+            }
+            Input::Neighbours(neighbours) => self.on_neighbours(&neighbours, out),
+        }
+    }
+
+    /// Handles a message. The error says why no correct node sends it.
+    fn on_message(&mut self, from: &NodeId, msg: Msg, out: &mut Vec<Effect>) -> Result<(), String> {
+        if !self.facts.links.contains(from) {
+            return Ok(()); // from a connection that has ended already
+        }
+        self.hear(from);
+        match msg {
+            Msg::Ping {
+                epoch,
+                sent,
+                unheard,
+                pong,
+                can_wait,
+            } => {
+                if let Some(pong) = pong {
+                    self.pinger().on_pong(from, pong);
+                }
+                if news::is_current_ping(&self.facts, from, epoch, out) {
+                    self.health.on_report(&self.facts, from, unheard);
+                    self.pinger().on_ping(from, sent, can_wait, out);
+                }
+            }
+            Msg::Pong(pong) => self.pinger().on_pong(from, pong),
+            Msg::Agree {
+                epoch,
+                dead,
+                parted,
+                step,
+            } => {
+                if news::is_current_step(&self.facts, from, epoch, out) {
+                    self.on_agree(from, dead, parted, step, out)?;
+                }
+            }
+            Msg::ViewIs { view, asked } => self.on_view_is(from, view, asked, out)?,
+            Msg::ViewWanted { epoch } => news::on_view_wanted(&self.facts, from, epoch, out),
+            Msg::Greeting(greeting) => self.on_greeting(from, *greeting, out)?,
+            Msg::Join { member, met } => {
+                sound::check_join(from, &member.id)?;
+                self.admission
+                    .on_join(&self.facts, &self.health, &self.contacts, member, met, out);
+            }
+            Msg::Refused(Refusal::NameInUse) => self.on_name_in_use(from, out),
+            Msg::Refused(Refusal::Evicted { known }) => self.on_stale(known, out),
+            Msg::LossAccepted { epoch } => self.losses.on_accepted(epoch),
+            Msg::Farewell {
+                epoch,
+                handed_over,
+                for_good,
+            } => self.on_farewell(from, handed_over.then_some(epoch), for_good, out),
+            Msg::NotKnown(NotKnown { kind, .. }) => {
+                return Err(format!(
+                    "the peer does not know membership messages of kind {kind}; expected it to know all kinds of this release"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn on_tick(&mut self, out: &mut Vec<Effect>) {
+        // What the files of this machine have said becomes outdated when this node stops reading them.
+        if !self.looks_around() {
+            self.contacts.forget_neighbours();
+        }
+        self.with_voter(out, |voter| voter.retry_deferred());
+        if self.heartbeat.beat(&self.facts) {
+            self.pinger().ping_all(out);
+            self.tend_links(out);
+            self.tend_contacts(out);
+            self.repeat_and_give_up(out);
+        }
+    }
+
+    fn tend_links(&mut self, out: &mut Vec<Effect>) {
+        let facts = &self.facts;
+        self.health.hang_up_silent(facts, out);
+        self.greetings.hang_up_silent(facts, &self.health, out);
+        self.health.dial_missing(facts, out);
+        if self.heartbeat.every(IDENTIFY_HEARTBEATS) {
+            self.identify_later_lives(out);
+        }
+    }
+
+    fn tend_contacts(&mut self, out: &mut Vec<Effect>) {
+        let (facts, contacts) = (&self.facts, &mut self.contacts);
+        contacts.dial(facts, out);
+        contacts.dial_aliases(facts, out);
+        if facts.role != Role::Member {
+            contacts.forget_unlisted(&self.greetings);
+        }
+        if facts.synced && self.serving.until() > facts.now {
+            contacts.forget_absent(facts, &self.greetings, self.roll_call.is_by_number());
+        }
+    }
+
+    /// Repeats the messages that may have been lost, and gives up what takes too long.
+    fn repeat_and_give_up(&mut self, out: &mut Vec<Effect>) {
+        let facts = &self.facts;
+        while let Some(peer) = self.connects.first_late(facts.now) {
+            let unmet = self.admission.unmet_by(facts, &self.health, &peer);
+            let failure = connect::why_late(&peer, &self.everybody(), unmet);
+            self.connects
+                .fail_late(facts.now, &peer, failure, &mut self.contacts, out);
+        }
+        self.admission.drop_silent(facts);
+        if let Role::Follows(leader) = &facts.role
+            && self.heartbeat.every(JOIN_HEARTBEATS)
+        {
+            out.push(entry::join(facts, leader));
+        }
+        if self.heartbeat.every(GREETING_HEARTBEATS) {
+            self.greetings.repeat();
+        }
+        self.forgets.fail_late(facts.now, self.waiting_for(), out);
+        if let Some(outvoted) = &self.outvoted {
+            outvoted.repeat(facts, out);
+        }
+    }
+
+    fn on_link_up(&mut self, peer: &Member, out: &mut Vec<Effect>) {
+        if !self.facts.links.add(&self.facts.me.id, peer, out) {
+            return;
+        }
+        self.contacts.meet(peer);
+        self.entry.on_link_up(&self.facts, &peer.id);
+        self.health.on_link_up(&peer.id);
+        self.hear(&peer.id);
+        match self.health.watches(&peer.id) {
+            true => self.pinger().ping(&peer.id, out),
+            false => self.identify_later_lives(out),
+        }
+    }
+
+    fn on_link_down(&mut self, peer: &NodeId, refused: bool, out: &mut Vec<Effect>) {
+        self.facts.links.remove(peer);
+        self.greetings.on_link_down(peer);
+        self.doubts.on_link_down(peer);
+        self.contacts.on_link_down(self.facts.now, &peer.name);
+        self.entry.on_link_down(&self.facts, peer, refused);
+        self.admission.on_link_down(peer);
+        if self.facts.planted.has(Defect::WrongDead) {
+            self.mark_dead(peer.clone(), out);
+        }
+        self.health.on_link_down(&self.facts, peer, refused, out);
+    }
+
+    /// Records a sign of life of `from`.
+    fn hear(&mut self, from: &NodeId) {
+        match self.health.watches(from) {
+            true => self.health.hear(self.facts.now, from),
+            false => self.greetings.hear(self.facts.now, from),
+        }
+    }
+
+    /// Asks who answers at the address of each member of which a later life is linked.
+    fn identify_later_lives(&mut self, out: &mut Vec<Effect>) {
+        let facts = &self.facts;
+        for Member { id, addr, .. } in facts.dead.unproven(&facts.view, &facts.links) {
+            if self.facts.planted.has(Defect::ClaimBelieved) {
+                self.mark_dead(id, out);
+                continue;
+            }
+            let name = id.name;
+            out.push(Effect::Identify { name, addr });
+        }
+    }
+
+    fn on_neighbours(&mut self, neighbours: &[Neighbour], out: &mut Vec<Effect>) {
+        let own = self.contacts.latest().map(|latest| latest.cluster);
+        self.contacts.forget_neighbours();
+        for neighbour in neighbours.iter().take(NAMES_MAX) {
+            let dead = files::read_neighbour(&self.facts, &mut self.contacts, own, neighbour);
+            if let Some(id) = dead {
+                self.mark_dead(id, out);
+            }
+        }
+    }
+
+    fn on_forget(&mut self, names: &[NodeName], token: u64, out: &mut Vec<Effect>) {
+        let (facts, contacts) = (&self.facts, &mut self.contacts);
+        match self.forgets.forget(facts, &self.health, contacts, names) {
+            Ok(members) => {
+                for id in &members {
+                    self.mark_dead(id.clone(), out);
+                }
+                self.forgets.wait_for(&self.facts, members, token, out);
+            }
+            Err(failure) => out.push(answer(token, Err(failure))),
+        }
+    }
+
+    fn on_farewell(
+        &mut self,
+        from: &NodeId,
+        handed_over: Option<Epoch>,
+        for_good: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        match for_good {
+            true => self.contacts.part_with(from),
+            false => self.contacts.expect_back(from),
+        }
+        if !self.facts.view.contains(from) {
+            return;
+        }
+        if let Some(epoch) = handed_over {
+            self.losses.on_hand_over(&self.facts, from, epoch);
+        }
+        self.mark_dead(from.clone(), out);
+    }
+}

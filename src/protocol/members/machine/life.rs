@@ -1,0 +1,229 @@
+//! Leads through one life of a node: it greets, follows a leader or founds a cluster, and at last leaves or begins the next life.
+
+use super::Members;
+use crate::protocol::defect::Defect;
+use crate::protocol::members::entry;
+use crate::protocol::members::everybody::RollCall;
+use crate::protocol::members::facts::Facts;
+use crate::protocol::members::files;
+use crate::protocol::members::foreign::Clusters;
+use crate::protocol::members::forget;
+use crate::protocol::members::greetings;
+use crate::protocol::members::interface::{Effect, Failure};
+use crate::protocol::members::leave::{self, Leave, Prospects};
+use crate::protocol::members::messages::{Greeting, Role};
+use crate::protocol::members::sound;
+use crate::protocol::types::{ClusterId, Epoch, NodeId};
+use crate::protocol::view::View;
+
+impl Members {
+    /// Decides whether this node follows, starts over or founds a cluster, and tells the others.
+    pub(super) fn drive_entry(&mut self, out: &mut Vec<Effect>) {
+        // A node that seemed foreign may have turned out not to be.
+        if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
+            for id in self.doubts.doubted().clone() {
+                self.weigh(&id);
+            }
+        }
+        self.follow(out);
+        if let Role::Follows(leader) = &self.facts.role
+            && self.entry.is_hopeless(&self.facts, &self.greetings, leader)
+        {
+            match self.facts.planted.has(Defect::OldLifeLooks) {
+                true => self.facts.role = Role::Looks,
+                false => self.begin_next_life(0, out),
+            }
+        }
+        let asked = self.everybody().to_invite();
+        self.roll_call.invite(asked, self.facts.planted);
+        self.found(out);
+        self.greet(out);
+        self.connects
+            .answer_decided(&self.facts, &mut self.contacts, &self.greetings, out);
+    }
+
+    pub(super) fn on_greeting(
+        &mut self,
+        from: &NodeId,
+        greeting: Greeting,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), String> {
+        if self.greetings.is_outdated(from, &greeting) {
+            return Ok(());
+        }
+        sound::check_greeting(&greeting)?;
+        let view = greeting.view.clone();
+        if let Some(founded) = &view
+            && self.clusters().moves_with(from, founded)
+        {
+            self.contacts.learn_view(self.facts.now, founded);
+            files::remember(&self.facts, &self.contacts, out);
+        }
+        let gone = forget::vouched_for(&self.facts, &self.health, &greeting);
+        self.greetings.insert(from, greeting);
+        self.weigh(from);
+        if !self.doubts.doubted().contains(from) {
+            gone.into_iter().for_each(|id| self.mark_dead(id, out));
+        }
+        view.map_or(Ok(()), |view| self.on_view_is(from, view, Epoch(0), out))
+    }
+
+    pub(super) fn on_name_in_use(&mut self, from: &NodeId, out: &mut Vec<Effect>) {
+        self.connects.on_name_in_use(&from.name, out);
+        if self.facts.follows(from) {
+            self.begin_next_life(0, out);
+            self.entry.on_name_in_use(&self.facts);
+        }
+    }
+
+    pub(super) fn on_stale(&mut self, known: u64, out: &mut Vec<Effect>) {
+        if entry::is_stale(&self.facts, known) {
+            self.begin_next_life(known, out);
+        }
+    }
+
+    /// Ends this life, which was evicted. A leaver has reached its goal; any other node begins a new life and looks for its
+    /// peers.
+    pub(super) fn on_evicted(&mut self, view: &View, out: &mut Vec<Effect>) {
+        if let Some(leave) = self.leave.take() {
+            return self.finish_leave(leave, out);
+        }
+        self.contacts.learn_view(self.facts.now, view);
+        self.entry.on_evicted(&self.facts);
+        let namesake = view.named(&self.facts.me.id.name);
+        self.begin_next_life(namesake.map_or(0, |m| m.id.incarnation), out);
+    }
+
+    /// Finishes a leave that needs no agreement, or cannot have one.
+    pub(super) fn drive_leave(&mut self, out: &mut Vec<Effect>) {
+        if self.leave.is_none() {
+            return;
+        }
+        let (facts, refuses) = (&self.facts, self.refuses_loss());
+        let joiner = self.admission.next_joiner(facts, &self.health, refuses);
+        let prospects = Prospects {
+            leased_until: self.serving.until(),
+            has_joiner: joiner.is_some(),
+            expects_others: self.roll_call.is_by_number()
+                || self.everybody().to_ask().next().is_some(),
+        };
+        if let Some(leave) = self.leave.take_if(|leave| leave.poll(facts, &prospects)) {
+            self.finish_leave(leave, out);
+        }
+    }
+
+    pub(super) fn finish_leave(&mut self, leave: Leave, out: &mut Vec<Effect>) {
+        self.forgets.abandon(out);
+        self.connects.abandon(out);
+        self.stop(self.facts.synced, leave.is_for_good(), out);
+        out.push(leave.answer(Ok(())));
+        out.push(Effect::Left);
+    }
+
+    /// Ends this life, and begins no other.
+    pub(super) fn stop(&mut self, handed_over: bool, for_good: bool, out: &mut Vec<Effect>) {
+        self.stopped = true;
+        // After the farewell the others know that this life is dead, so it must have stopped serving before.
+        self.serving.stop(out);
+        let accepted = self.vote.agreement().accepted();
+        leave::say_farewell(&self.facts, accepted, handed_over, for_good, out);
+    }
+
+    /// This node's account of itself. It gets its serial when it is sent.
+    pub(super) fn greeting(&self) -> Greeting {
+        let (facts, contacts) = (&self.facts, &self.contacts);
+        Greeting {
+            serial: 0,
+            role: facts.role.clone(),
+            view: (facts.role == Role::Member).then(|| facts.view.clone()),
+            latest: contacts.latest(),
+            leads: self.everybody().is_led_by_me(),
+            invites: self.roll_call.number().unwrap_or(0),
+            seen: self.greetings.invitations(),
+            known: contacts.known().cloned().collect(),
+            forgotten: contacts.forgotten().collect(),
+            wants: self.clusters().wanted().cloned().collect(),
+            refuses: self.losses.refusing(),
+            listed: Some(contacts.listed(&facts.me.id.name).cloned().collect()),
+        }
+    }
+
+    fn greet(&mut self, out: &mut Vec<Effect>) {
+        let unmet = self.admission.unmet(&self.facts, &self.health);
+        let audience = greetings::audience(&self.facts, &self.health, &unmet);
+        if !audience.is_empty() {
+            self.greetings.send(self.greeting(), &audience, out);
+        }
+    }
+
+    /// Believes or doubts the greeting of `from`.
+    fn weigh(&mut self, from: &NodeId) {
+        let (contacts, connects) = (&mut self.contacts, self.connects.waiting());
+        self.doubts
+            .weigh(from, &self.facts, contacts, &self.greetings, connects);
+    }
+
+    /// Asks a leader to admit this node, if there is one to follow.
+    fn follow(&mut self, out: &mut Vec<Effect>) {
+        let clusters = Clusters {
+            facts: &self.facts,
+            contacts: &self.contacts,
+            greetings: &self.greetings,
+            connects: self.connects.waiting(),
+        };
+        let Some(leader) = self.entry.choose_leader(clusters) else {
+            return;
+        };
+        // Before the join is sent: if this process ends at once, its next one must know which node this one has asked.
+        files::remember(&self.facts, &self.contacts, out);
+        out.push(entry::join(&self.facts, &leader));
+        self.losses.on_follow();
+        self.facts.role = Role::Follows(leader);
+    }
+
+    /// Founds a cluster if everybody follows this node.
+    fn found(&mut self, out: &mut Vec<Effect>) {
+        let (facts, everybody) = (&self.facts, self.everybody());
+        let ready = facts.role == Role::Looks && everybody.follows() && everybody.has_listened();
+        if !ready || !self.admission.has_admissible(facts, &self.health) {
+            return;
+        }
+        let latest = entry::former_cluster(facts, &self.contacts, &self.greetings);
+        let former = latest.map(|latest| latest.epoch);
+        if self.losses.refuse_founding(facts, former) {
+            return;
+        }
+        self.facts.view = entry::founding_view(facts, latest, &mut self.dice);
+        self.facts.role = Role::Member;
+        out.push(Effect::Founded { former });
+    }
+
+    /// Begins a new life, alone, with an incarnation above `known`. The driver drops the connections and the state.
+    fn begin_next_life(&mut self, known: u64, out: &mut Vec<Effect>) {
+        self.forgets.abandon(out);
+        if let Some(leave) = self.leave.take() {
+            out.push(leave.answer(Err(Failure::Overtaken)));
+        }
+        let old = &self.facts;
+        let me = entry::next_identity(old, known);
+        let facts = Facts {
+            now: old.now,
+            joined: old.joined,
+            planted: old.planted,
+            ..Facts::new(me, ClusterId(self.dice.roll()), old.terms.started())
+        };
+        // Only what is named here outlasts a life.
+        *self = Self {
+            heartbeat: self.heartbeat.next_life(),
+            losses: std::mem::take(&mut self.losses).into_next_life(),
+            contacts: std::mem::take(&mut self.contacts).into_next_life(facts.now),
+            roll_call: RollCall::new(self.roll_call.begin_with()),
+            entry: self.entry.next_life(),
+            connects: std::mem::take(&mut self.connects),
+            ..Self::alone(facts, self.dice.next_seed())
+        };
+        out.push(Effect::Rejoin(self.facts.me.clone()));
+        files::remember(&self.facts, &self.contacts, out);
+        self.contacts.dial(&self.facts, out);
+    }
+}

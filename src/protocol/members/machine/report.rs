@@ -1,0 +1,106 @@
+//! Answers what the driver asks of the machine. Nothing here changes state.
+
+use super::Members;
+use crate::protocol::members::interface::Status;
+use crate::protocol::members::messages::Role;
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+use crate::protocol::view::View;
+
+impl Members {
+    /// This node, in its current life.
+    pub fn me(&self) -> &Member {
+        &self.facts.me
+    }
+
+    /// The installed view.
+    pub fn view(&self) -> &View {
+        &self.facts.view
+    }
+
+    /// Until when this node may answer clients, by its own clock.
+    pub fn leased_until(&self) -> Millis {
+        self.serving.until()
+    }
+
+    /// How long this node can wait for its next tick: a heartbeat, or a quarter of it if something is going on.
+    pub fn pace(&self) -> Millis {
+        let heartbeat = self.facts.timings().heartbeat.0;
+        Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1))
+    }
+
+    /// What this node is doing.
+    pub fn status(&self, now: Millis) -> Status {
+        let alone = self.facts.view.members.len() == 1;
+        let looks = self.facts.role != Role::Member;
+        let leader_refuses = || match &self.facts.role {
+            Role::Follows(leader) => {
+                let greeting = self.greetings.of(leader);
+                greeting.is_some_and(|greeting| greeting.refuses.is_some())
+            }
+            Role::Looks | Role::Member => false,
+        };
+        if self.stopped || self.leave.is_some() {
+            Status::Leaving
+        } else if self.refuses_loss() || leader_refuses() {
+            Status::Refusing
+        } else if looks
+            && (self.facts.role != Role::Looks
+                || self.everybody().to_ask().next().is_some()
+                || self.everybody().too_few() > 0)
+        {
+            Status::Joining
+        } else if alone {
+            Status::Alone
+        } else if self.serving.until() <= now {
+            Status::Suspended
+        } else if self.facts.synced {
+            Status::Serving
+        } else {
+            Status::Syncing
+        }
+    }
+
+    /// Whether this node needs [`Input::Neighbours`](crate::protocol::members::Input::Neighbours): it looks for a cluster, or has no lease in its own.
+    pub fn looks_around(&self) -> bool {
+        self.facts.role != Role::Member
+            || self.serving.until() <= self.facts.now && self.facts.view.members.len() > 1
+    }
+
+    /// How many nodes begin a cluster, and how many of them are there, while these are too few.
+    pub fn begins_later(&self) -> Option<(usize, usize)> {
+        let missing = Some(self.everybody().too_few()).filter(|missing| *missing > 0)?;
+        let needed = self.roll_call.begin_with();
+        Some((needed, needed - missing))
+    }
+
+    /// The nodes that this one waits for, while it answers nobody.
+    pub fn waiting_for(&self) -> Vec<NodeName> {
+        if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
+            return self.everybody().missing();
+        }
+        let others = self.facts.view.ids().filter(|id| **id != self.facts.me.id);
+        let silent = others.filter(|id| {
+            !self.facts.dead.contains(id) && self.lease.held_until(id) <= self.facts.now
+        });
+        silent.map(|id| id.name.clone()).collect()
+    }
+
+    /// The losses reported so far, oldest first: the epoch in which each was found, and the nodes that had vanished.
+    pub fn possible_loss(&self) -> &[(Epoch, Vec<NodeId>)] {
+        self.losses.reports()
+    }
+
+    /// Identities that are known to be dead.
+    pub fn known_dead(&self) -> &[NodeId] {
+        self.facts.dead.ids()
+    }
+
+    /// Whether this node is a member, hears all others, and wishes for no other view.
+    fn is_calm(&self) -> bool {
+        self.facts.role == Role::Member
+            && self.leave.is_none()
+            && !self.vote.is_waiting()
+            && !self.turn.is_wishing()
+            && self.health.is_calm(&self.facts)
+    }
+}

@@ -1,0 +1,152 @@
+//! Leads from one view to the next: a wish, this node's turn, the vote, the news of the decision, and the install.
+
+use super::Members;
+use crate::protocol::agreement;
+use crate::protocol::lease::Lease;
+use crate::protocol::members::dead::DEAD_MAX;
+use crate::protocol::members::files;
+use crate::protocol::members::interface::Effect;
+use crate::protocol::members::leave;
+use crate::protocol::members::news::{self, Outvoted, Verdict};
+use crate::protocol::members::sound;
+use crate::protocol::members::vote::{Vote, Voter};
+use crate::protocol::members::wish::{self, Needs, Wishes};
+use crate::protocol::types::{Epoch, NodeId};
+use crate::protocol::view::View;
+
+impl Members {
+    /// Proposes the view that this node wishes for when its turn has come, and repeats a proposal that is under way.
+    pub(super) fn drive_proposal(&mut self, out: &mut Vec<Effect>) {
+        let (facts, health) = (&self.facts, &self.health);
+        let everybody_follows = self.everybody().follows();
+        self.vote.let_survivors_decide(everybody_follows);
+        let agreement = self.vote.agreement();
+        let needs = Needs {
+            joiner: self
+                .admission
+                .next_joiner(facts, health, self.refuses_loss()),
+            leaves: self.leave.is_some() && leave::wants_mark(facts),
+            has_voted: agreement.voted(),
+            after_loss: everybody_follows
+                .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
+        };
+        let wish = self.wishes.choose(facts, health, &needs);
+        if let Some(next) = self.turn.next_move(facts, agreement, wish, &mut self.dice) {
+            self.with_voter(out, |voter| voter.make(next));
+        }
+    }
+
+    /// Handles a step of a member that has the same view, and the deaths that come with the step.
+    pub(super) fn on_agree(
+        &mut self,
+        from: &NodeId,
+        dead: Vec<NodeId>,
+        handed_over: Vec<NodeId>,
+        step: agreement::Msg,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), String> {
+        let epoch = self.facts.view.epoch;
+        // Before the deaths, since these may decide the view: then this node must know which members had handed over.
+        self.losses.learn_hand_overs(&self.facts.view, handed_over);
+        for id in dead.into_iter().take(DEAD_MAX) {
+            self.mark_dead(id, out);
+        }
+        // A death may have completed this node's own proposal, and with it this epoch.
+        if epoch == self.facts.view.epoch {
+            sound::check_step(&step, &self.facts.view)?;
+            self.turn.on_step(self.facts.now, &step);
+            self.with_voter(out, |voter| voter.on_step(from, step));
+        }
+        Ok(())
+    }
+
+    /// Handles a view that another node shows. `asked` is the epoch in which this node asked for it, or 0.
+    pub(super) fn on_view_is(
+        &mut self,
+        from: &NodeId,
+        view: View,
+        asked: Epoch,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), String> {
+        match news::judge(&self.facts, &view, asked)? {
+            Verdict::Ignore => {}
+            Verdict::Correct => out.push(self.facts.view_is(from, Epoch(0))),
+            Verdict::AskBack => out.push(self.facts.view_wanted(from)),
+            Verdict::Install => self.install(view, out),
+            Verdict::Evicted => self.on_evicted(&view, out),
+        }
+        Ok(())
+    }
+
+    /// Records that a life is certainly over. This may decide and install the next view.
+    pub(super) fn mark_dead(&mut self, id: NodeId, out: &mut Vec<Effect>) {
+        if self.facts.dead.add(id, &self.facts.me.id, &self.facts.view) {
+            self.with_voter(out, |voter| voter.on_death());
+            // A deferred step need not wait for the promise to this member any more.
+            self.with_voter(out, |voter| voter.retry_deferred());
+        }
+    }
+
+    /// Lets the voter act, and carries out the view that it decides. No other function makes a voter, so no decision is dropped.
+    pub(super) fn with_voter(
+        &mut self,
+        out: &mut Vec<Effect>,
+        act: impl FnOnce(&mut Voter) -> Option<View>,
+    ) {
+        let mut voter = Voter {
+            vote: &mut self.vote,
+            lease: &mut self.lease,
+            facts: &self.facts,
+            handed_over: self.losses.handed_over(),
+            out,
+        };
+        let Some(view) = act(&mut voter) else { return };
+        news::announce(&self.facts, &view, out);
+        if view.contains(&self.facts.me.id) {
+            self.install(view, out);
+        } else if let Some(leave) = self.leave.take() {
+            self.finish_leave(leave, out);
+        } else {
+            self.outvoted = Some(Outvoted::by(view));
+        }
+    }
+
+    /// Makes `view` the view of this node, of each rule, and of the driver.
+    fn install(&mut self, view: View, out: &mut Vec<Effect>) {
+        // These steps compare the two views.
+        let same_line = view.cluster == self.facts.view.cluster;
+        let toll = self.losses.toll_of(&self.facts, &self.health, &view);
+        self.contacts.learn_view(self.facts.now, &view);
+        for (id, may_come_back) in self.losses.departures(&self.facts.view, &view) {
+            self.contacts.end_membership(id);
+            if may_come_back {
+                self.contacts.expect_back(id);
+            }
+        }
+
+        self.facts.install(view, same_line);
+        let facts = &self.facts;
+        if !same_line {
+            // Promises in another cluster bind nobody here.
+            self.lease = Lease::new(facts.me.id.clone());
+            self.lease.plant(facts.planted);
+        }
+        self.lease.install(facts.now, &facts.view);
+        self.health.install(facts, same_line);
+        self.heartbeat.install();
+        self.greetings.hear_all(facts.now);
+        self.wishes = Wishes::default();
+        self.turn.install();
+        self.vote = Vote::new(facts);
+        self.outvoted = None;
+
+        // Before anything is sent: the next process of this node must know the members of this view.
+        files::remember(facts, &self.contacts, out);
+        out.push(Effect::Install(facts.view.clone()));
+        self.losses.install(facts, toll, out);
+        self.forgets.answer_decided(&facts.view, out);
+        self.admission.install(facts, out);
+        self.pinger().ping_all(out);
+        self.health.dial_missing(&self.facts, out);
+    }
+}

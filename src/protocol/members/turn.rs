@@ -1,0 +1,98 @@
+//! Decides when this node proposes its wish, so that proposers do not outbid each other for ever.
+//!
+//! Rule: **Proposer's turn** (views).
+//!
+//! ```text
+//!   the wish arises ───────────────────┐
+//!                                      ├─ the later ─▶ + rank × retry: propose ─▶ + retry + jitter: try again ─▶ …
+//!   a rival was last seen ─▶ + retry ──┘
+//! ```
+//!
+//! [`Turn`] owns these times. It reads the facts and the agreement, rolls the dice, and returns a [`Move`].
+
+use super::dice::Dice;
+use super::facts::Facts;
+use super::wish::Wish;
+use crate::protocol::agreement::{self, Agreement};
+use crate::protocol::types::Millis;
+use crate::protocol::view::View;
+
+/// What this node does with its proposal now.
+pub(super) enum Move {
+    /// Begin a proposal under a new ballot.
+    Propose(View),
+    /// Send the proposal again to the members that have not answered.
+    Resend,
+    /// Give up the proposal, if there is one.
+    Abandon,
+}
+
+/// The times that decide when this node proposes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Turn {
+    /// Since when this node wishes for another view.
+    wishing_since: Option<Millis>,
+    /// When the last Prepare or Accept of another proposer arrived.
+    rival_seen: Option<Millis>,
+    /// When this node tries its own proposal again.
+    retry_at: Millis,
+}
+
+impl Turn {
+    /// The move that is due if this node has that `wish`.
+    #[must_use]
+    pub(super) fn next_move(
+        &mut self,
+        facts: &Facts,
+        agreement: &Agreement,
+        wish: Option<Wish>,
+        dice: &mut Dice,
+    ) -> Option<Move> {
+        let Some(wish) = wish else {
+            self.wishing_since = None;
+            return (!agreement.voted()).then_some(Move::Abandon);
+        };
+        let (now, retry) = (facts.now, facts.timings().retry);
+        let since = *self.wishing_since.get_or_insert(now);
+        let (due, next) = if !agreement.proposing() {
+            // A rival gets time to finish. Then the others take turns by rank.
+            let start = self.rival_seen.map_or(since, |at| since.max(at + retry));
+            let others = Millis(retry.0.saturating_mul(wish.rank as u64));
+            (start + others, Move::Propose(wish.view))
+        } else if agreement.wish() != Some(&wish.view) {
+            // The wish has changed, and the old proposal would evict the wrong member.
+            (now, Move::Propose(wish.view))
+        } else if agreement.outbid() {
+            (self.retry_at, Move::Propose(wish.view))
+        } else {
+            (self.retry_at, Move::Resend)
+        };
+        if now < due {
+            return None;
+        }
+        self.retry_at = now + retry + Millis(dice.roll_below(retry.0 * 2 / 3 + 1));
+        Some(next)
+    }
+
+    /// Notes whether the step of another member shows that it proposes.
+    pub(super) fn on_step(&mut self, now: Millis, step: &agreement::Msg) {
+        match step {
+            agreement::Msg::Prepare { .. } | agreement::Msg::Accept { .. } => {
+                self.rival_seen = Some(now);
+            }
+            agreement::Msg::Promise { .. } | agreement::Msg::Accepted { .. } => {}
+        }
+    }
+
+    /// Begins a new view, in which nobody has wished or proposed yet.
+    pub(super) fn install(&mut self) {
+        (self.wishing_since, self.rival_seen) = (None, None);
+    }
+
+    pub(super) fn is_wishing(&self) -> bool {
+        self.wishing_since.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,116 @@
+//! Chooses the view that this node wishes for next.
+//!
+//! Rule: **Next view** (views).
+//!
+//! The most urgent change comes first: evict failed members, drop leavers that have handed over, take over other terms, admit a
+//! joiner, mark this node as leaving, and at last change nothing but the epoch.
+//!
+//! [`Wishes`] owns what it has to remember during one view. It reads the facts, the health of the members, and the [`Needs`] of the
+//! other rules.
+
+use super::dice::Dice;
+use super::facts::Facts;
+use super::greetings::Greetings;
+use super::health::Health;
+use super::terms;
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, OnPossibleLoss};
+use crate::protocol::view::View;
+
+/// A view that this node would propose.
+pub(super) struct Wish {
+    pub(super) view: View,
+    /// How many other members have their turn before this node.
+    pub(super) rank: usize,
+}
+
+/// What the other rules need of the next view.
+pub(super) struct Needs<'a> {
+    /// The node to admit.
+    pub(super) joiner: Option<&'a Member>,
+    /// Whether this node wants to be marked as leaving.
+    pub(super) leaves: bool,
+    /// Whether this node has voted. Without a decision it can neither pong nor serve, so it forces one.
+    pub(super) has_voted: bool,
+    /// The [`epoch_after_loss`], if everybody follows this node, so that it may go on without a majority.
+    pub(super) after_loss: Option<Epoch>,
+}
+
+/// What has happened in the installed view that bears on the next one.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Wishes {
+    /// Whether a part of this node wants the next view, whoever is a member.
+    renews: bool,
+    /// When this node last heard too few members for a quorum.
+    last_without_quorum: Option<Millis>,
+}
+
+impl Wishes {
+    /// Records that a part wants a view after `epoch`.
+    pub(super) fn renew(&mut self, facts: &Facts, epoch: Epoch) {
+        self.renews |= epoch == facts.view.epoch;
+    }
+
+    /// The most urgent change, if the members that hear each other are a quorum and can decide it. If they are not, this node wishes
+    /// to go on without a majority once everybody follows it.
+    pub(super) fn choose(&mut self, facts: &Facts, health: &Health, needs: &Needs) -> Option<Wish> {
+        let view = &facts.view;
+        if !facts.is_quorum(view.ids().filter(|id| health.seems_alive(facts, id))) {
+            self.last_without_quorum = Some(facts.now);
+        }
+        let stay = health.survivors(facts);
+        let rank = stay.iter().position(|id| *id == facts.me.id)?;
+        let in_turn = |view| Some(Wish { view, rank });
+        let at_once = |view| Some(Wish { view, rank: 0 });
+        if !facts.is_quorum(stay.iter()) {
+            let epoch = needs.after_loss?;
+            let survivors = view.next(facts.dead.ids(), None, &[]);
+            return in_turn(View { epoch, ..survivors });
+        }
+        let out: Vec<NodeId> = view
+            .ids()
+            .filter(|id| !stay.contains(id))
+            .cloned()
+            .collect();
+        if !out.is_empty() {
+            in_turn(self.eviction(facts, &out, needs.joiner)?)
+        } else if facts.synced && !view.leaving.is_empty() {
+            in_turn(view.next(&view.leaving, None, &[]))
+        } else if let Some(next) = terms::next_view(view, facts.synced) {
+            in_turn(next)
+        } else if needs.joiner.is_some() {
+            at_once(view.next(&[], needs.joiner, &[]))
+        } else if needs.leaves {
+            at_once(view.next(&[], None, std::slice::from_ref(&facts.me.id)))
+        } else if needs.has_voted || self.renews && facts.synced {
+            in_turn(view.next(&[], None, &[]))
+        } else {
+            None
+        }
+    }
+
+    /// The view without `out`, unless it is too early for it. The view admits `joiner` if this is the next life of a dead member.
+    fn eviction(&self, facts: &Facts, out: &[NodeId], joiner: Option<&Member>) -> Option<View> {
+        // After a partition the links come back one by one: a member that is not linked yet may well be alive.
+        let is_recent = |last| facts.now - last < facts.timings().suspicion;
+        let is_healing = self.last_without_quorum.is_some_and(is_recent);
+        if is_healing && !out.iter().all(|id| facts.dead.contains(id)) {
+            return None;
+        }
+        let mut dead = out.iter().filter(|id| facts.dead.contains(id));
+        let joiner = joiner.filter(|joiner| dead.any(|id| id.name == joiner.id.name));
+        // If this turns out to be a loss that an operator must accept, a newcomer would not know of it, and answer clients.
+        let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue;
+        Some(facts.view.next(out, joiner.filter(|_| may_join), &[]))
+    }
+}
+
+/// The epoch in which the survivors go on without a majority. It is later than any that the dead can have decided.
+pub(super) fn epoch_after_loss(facts: &Facts, greetings: &Greetings, dice: &Dice) -> Epoch {
+    let heard = greetings.iter().filter_map(|(_, greeting)| greeting.latest);
+    let ours = heard.filter(|latest| latest.cluster == facts.view.cluster);
+    let latest = ours.fold(facts.view.epoch, |epoch, mark| epoch.max(mark.epoch));
+    latest.after_loss(dice.seed())
+}
+
+#[cfg(test)]
+mod tests;
