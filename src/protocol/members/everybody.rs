@@ -73,6 +73,10 @@ impl RollCall {
         }
     }
 
+    pub(super) fn set_begin_with(&mut self, begin_with: usize) {
+        self.begin_with = begin_with;
+    }
+
     pub(super) fn begin_with(&self) -> usize {
         self.begin_with
     }

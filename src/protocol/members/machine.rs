@@ -107,7 +107,7 @@ impl Members {
     /// Sets how many nodes begin a cluster, this one included, whatever their names are. 0: all nodes of the list begin it.
     #[must_use]
     pub fn with_begin(mut self, begin_with: usize) -> Self {
-        self.roll_call = RollCall::new(begin_with);
+        self.roll_call.set_begin_with(begin_with);
         self
     }
 
