@@ -1,141 +1,115 @@
 //! The barrier of a new view. Records forget owners that left, copies go where the view wants them, and each member says when
 //! its copies are in place. When all members have said so, the barrier is complete.
+//!
+//! Rule: **Barrier** (views).
+//!
+//! [`Barrier`] owns who has said `Done` in this view. It reads the layout.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use super::super::defect::Defect;
-use super::super::placement::Placement;
-use super::super::types::{Key, NodeId};
-use super::super::view::View;
 use super::effect::{Effect, Effects, Progress};
+use super::layout::Layout;
 use super::messages::Msg;
-use super::prefetch::PREFETCHED;
-use super::slots::Slot;
-use super::state::{Engine, Healing};
+use crate::protocol::types::NodeId;
 
-/// While no barrier completes, we remember the homes of at most this many views. After more views, authority waits for the
-/// barrier.
-const LINEAGE_MAX: usize = 32;
+/// The barrier of the installed view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Barrier {
+    done_sent: bool,
+    done_from: BTreeSet<NodeId>,
+    complete: bool,
+    /// Whether this node has nothing left of earlier views: neither older copies nor requests. See `slots/blanks.rs`.
+    clean_here: bool,
+    /// Whether this node and all members in `done_from` have nothing left of earlier views.
+    clean_everywhere: bool,
+}
 
-impl Engine {
-    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped.
-    pub(super) fn install(&mut self, leased: bool, view: View, out: &mut dyn Effects) {
-        if view.cluster == self.view.cluster && view.epoch <= self.view.epoch
-            || !view.contains(&self.me)
-        {
-            return;
-        }
-        if view.cluster != self.view.cluster || self.lineage.len() >= LINEAGE_MAX {
-            // The homes of another cluster's views say nothing about the owners in this cluster.
-            self.lineage.clear();
-        }
-        if view.cluster != self.view.cluster {
-            // Epochs of the old cluster mean nothing in the new one.
-            self.unpark();
-        }
-        if self.planted.has(Defect::CarryWithoutComplete) && view.cluster == self.view.cluster {
-            self.lineage = vec![self.placement.clone()];
-        }
-        self.age_blanks(&view);
-        let placement = Placement::of(&view).plant(self.planted);
-        let backups = view.terms.backups as usize;
-        // With another number of backups, all slots have other keepers.
-        let growth = self
-            .growth_to(view.cluster, &placement)
-            .filter(|_| backups == self.backups);
-        self.backups = backups;
-        self.ids = view.ids().cloned().map(Arc::new).collect();
-        self.view = view;
-        self.placement = placement;
-        if !self.lineage.is_empty() && self.lineage.last() != Some(&self.placement) {
-            self.lineage.push(self.placement.clone());
-        }
-        self.done_sent = false;
-        self.done_from.clear();
-        self.complete = false;
-        self.inquiries.clear();
-        self.books.forget_refused();
-
-        self.begin_sweep(growth, out);
-        self.healing = Healing::default();
-        if !self.placement.is_active(&self.me) {
-            // Other nodes may own our keys by now, so we give up all of them at once. No client waits for this node.
-            self.end_sweep(out);
-        }
-        for names in self.lagging.names().chunks(PREFETCHED) {
-            self.prefetch(names.iter().map(Key::borrowed));
-            // Clients wait for some of these keys. For the others, the Puts of the old view are void.
-            names.iter().for_each(|key| self.look_closely(key, out));
-        }
-        self.heal(out);
-
-        self.ask_again(leased, out);
-        for (from, epoch, msg) in self.unpark() {
-            if epoch >= self.view.epoch {
-                self.message(leased, &from, epoch, msg, out);
-            }
+impl Barrier {
+    /// The barrier of a view that was just installed. `is_clean`: whether this node has nothing left of earlier views.
+    pub(super) fn open(is_clean: bool) -> Self {
+        Self {
+            done_sent: false,
+            done_from: BTreeSet::new(),
+            complete: false,
+            clean_here: is_clean,
+            clean_everywhere: is_clean,
         }
     }
 
-    /// Sends our `Done` to all members once all copies that this node answers for are in place.
-    pub(super) fn try_done(&mut self, out: &mut dyn Effects) {
-        let settled = self.healing.unsettled == 0 || self.planted.has(Defect::DoneWithoutAcks);
-        if self.done_sent || self.is_sweeping() || !settled {
-            return;
+    /// The barrier of a node's first view, which has no copies to wait for.
+    pub(super) fn completed() -> Self {
+        Self {
+            done_sent: true,
+            complete: true,
+            ..Self::open(false)
         }
+    }
+
+    pub(super) fn is_done_sent(&self) -> bool {
+        self.done_sent
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    /// Whether no member that is done has anything left of earlier views.
+    pub(super) fn is_clean(&self) -> bool {
+        self.clean_everywhere
+    }
+
+    /// Tells all members that the copies of this node are in place.
+    pub(super) fn say_done(&mut self, layout: &Layout, out: &mut dyn Effects) {
         self.done_sent = true;
-        if self.healing.unsettled == 0 {
-            self.healing = Healing::default();
-        }
-        self.done_from.insert(self.me.clone());
-        self.send_done(out);
-        out.push(Effect::Progress(self.view.epoch, Progress::Sent));
-        self.try_complete(out);
+        self.done_from.insert(layout.me().clone());
+        self.send_to_all(layout, out);
+        out.push(Effect::Progress(layout.epoch(), Progress::Sent));
     }
 
-    /// Sends our `Done` to all other members, and tells each of them whether we have its `Done`. If not, that member sends its
-    /// `Done` again.
-    pub(super) fn send_done(&self, out: &mut dyn Effects) {
-        for to in self.view.ids().filter(|id| **id != self.me) {
-            let (heard, clean) = (self.done_from.contains(to), self.blanks.clean_here);
-            out.push(Effect::Send {
-                to: to.clone(),
-                msg: Msg::Done { heard, clean },
-            });
+    /// Sends our `Done` again while that of another member is missing.
+    pub(super) fn resend(&self, layout: &Layout, out: &mut dyn Effects) {
+        if self.done_sent && !self.complete {
+            self.send_to_all(layout, out);
         }
     }
 
     /// Takes the `Done` of a member, whose copies are in place. If that member lacks ours, sends it again.
-    pub(super) fn done(&mut self, from: NodeId, heard: bool, clean: bool, out: &mut dyn Effects) {
+    pub(super) fn done(&mut self, from: &NodeId, heard: bool, clean: bool, out: &mut dyn Effects) {
+        self.clean_everywhere &= clean;
+        self.done_from.insert(from.clone());
         if !heard && self.done_sent {
-            let (heard, clean) = (true, self.blanks.clean_here);
-            out.push(Effect::Send {
-                to: from.clone(),
-                msg: Msg::Done { heard, clean },
-            });
+            self.send(from, out);
         }
-        self.blanks.clean_everywhere &= clean;
-        self.done_from.insert(from);
-        self.try_complete(out);
     }
 
-    fn try_complete(&mut self, out: &mut dyn Effects) {
-        if self.complete || !self.view.ids().all(|id| self.done_from.contains(id)) {
-            return;
+    /// Completes the barrier if all members are done. Returns true once in a view.
+    #[must_use]
+    pub(super) fn try_complete(&mut self, layout: &Layout) -> bool {
+        let completes = !self.complete && layout.view().ids().all(|id| self.done_from.contains(id));
+        self.complete |= completes;
+        completes
+    }
+
+    /// Wipes what no later step depends on.
+    pub(super) fn forget_history(&mut self, has_blanks: bool) {
+        if self.complete {
+            self.done_from.clear();
         }
-        self.complete = true;
-        self.lineage = vec![self.placement.clone()];
-        for key in std::mem::take(&mut self.sweep.surplus) {
-            if matches!(self.slots.get(&key), Some(Slot::Rec(_))) {
-                self.take_slot(&key);
-            }
-        }
-        self.drop_blanks(out);
-        out.push(Effect::Progress(self.view.epoch, Progress::Complete));
-        self.end_inquiries(out);
-        let keys: Vec<_> = self.wanted.keys().cloned().collect();
-        for key in keys {
-            self.kick(&key, out);
+        if !has_blanks {
+            (self.clean_here, self.clean_everywhere) = (false, false);
         }
     }
+
+    fn send_to_all(&self, layout: &Layout, out: &mut dyn Effects) {
+        layout.peers().for_each(|to| self.send(to, out));
+    }
+
+    /// Sends our `Done`, which says whether we have that of `to`. If not, `to` sends its `Done` again.
+    fn send(&self, to: &NodeId, out: &mut dyn Effects) {
+        let (heard, clean) = (self.done_from.contains(to), self.clean_here);
+        out.send(to, Msg::Done { heard, clean });
+    }
 }
+
+#[cfg(test)]
+mod tests;

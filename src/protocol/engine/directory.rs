@@ -1,318 +1,191 @@
 //! The directory: the home of a key knows its owner, because it is the owner or its first keeper. To say 'nobody owns it' or to
 //! grant the key, the home needs authority: from a complete barrier, or from an inquiry about this key.
+//!
+//! Rule: **Grant** (directory).
+//!
+//! The records of the home are the directory. [`Directory`] reads the context, stores the record of a grant, and begins inquiries.
 
-use super::super::blob::Blob;
-use super::super::defect::Defect;
-use super::super::types::{Epoch, Key, NodeId};
-use super::effect::{Effect, Effects};
-use super::messages::{Answer, Located, Msg, REQUEST_BYTES};
-use super::owner::finish;
-use super::slots::{Rec, Slot, State};
-use super::state::Engine;
-use super::store::table::{Role, Tagged};
+use super::context::Context;
+use super::effect::Effects;
+use super::inquiry::{Claims, Inquiries};
+use super::keeper::Keeper;
+use super::messages::Msg;
+use super::slots::{Rec, Slot, Slots, Swept};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Key, NodeId};
 
-impl Engine {
-    /// Whether we may answer claims for `key`. We must be its home, and either have been so since the last barrier we
-    /// completed, or have a report from every member in this epoch. The first way makes failover immediate for keys whose home
-    /// did not change.
-    pub fn has_authority(&self, key: &Key) -> bool {
-        let authority = || self.was_home_before(key) || self.has_inquired(key);
-        self.is_home(key) && (authority() || self.presumes_authority(key))
-    }
+/// The home, with all that it may touch.
+pub(super) struct Directory<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) slots: &'a mut Slots,
+    pub(super) inquiries: &'a mut Inquiries,
+}
 
-    /// Whether this node is the home of `key` in this view.
-    pub(super) fn is_home(&self, key: &Key) -> bool {
-        self.placement.home(key) == Some(&self.me)
-    }
+/// What the home tells itself when it wants to own a key.
+pub(super) enum Verdict {
+    /// The home has no authority yet, and asks all members.
+    Wait,
+    /// This member owns the key, or is to claim it.
+    OwnerIs(NodeId),
+    /// There is no such server, and no room for one more.
+    Full,
+    /// The home owns the key from now on, starting with this state.
+    Grant { ver: u64, data: Blob },
+}
 
-    pub(super) fn was_home_throughout(&self, key: &Key) -> bool {
-        self.is_home(key) && self.was_home_before(key)
-    }
-
-    /// Whether this node was the home of `key` from the last barrier that it completed up to the view before this one.
-    fn was_home_before(&self, key: &Key) -> bool {
-        let before = self.lineage.split_last().map(|(_, before)| before);
-        before.is_some_and(|before| before.iter().all(|p| p.home(key) == Some(&self.me)))
-    }
-
-    /// Whether a planted defect lets this node answer without authority.
-    fn presumes_authority(&self, key: &Key) -> bool {
-        let known = || matches!(self.slots.get(key), Some(Slot::Rec(_)));
-        self.planted.has(Defect::NoBarrier)
-            || self.planted.has(Defect::KnownRecordsAtOnce) && known()
-    }
-
-    /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
-    pub(super) fn kick(&mut self, key: &Key, out: &mut dyn Effects) {
-        self.touch(key, out);
-        let tick = self.tick;
-        let me = self.me.clone();
-        // A leaving node may own the key and still have requests of peers that wait for it. It must not claim the key: the home
-        // may not know its owner yet, and would grant the key again, with a later generation than that of the owner's copies.
-        if !self.can_serve(&me) || self.own(key).is_some() {
-            return;
-        }
-        let Some(wanted) = self.wanted.get_mut(key) else {
-            return;
-        };
-        wanted.claimed_at = tick;
-        let rests = wanted.rests;
-        let Some(next_owner) = self.owner_for(key, &me) else {
-            return self.turn_away(key, &Answer::NotHosted, out);
-        };
-        let Some(home) = self.placement.home(key).cloned() else {
-            return;
-        };
-        if home != me {
-            return out.push(Effect::Send {
-                to: home,
-                msg: Msg::Claim {
-                    key: key.clone(),
-                    rests,
-                },
-            });
-        }
-        if !self.has_authority(key) {
-            return self.inquire(key, None, out);
-        }
-        match self.live_owner(key) {
-            Some(owner) if owner != me => self.forward(key, &owner, out),
-            None if self.is_full_for(key) => self.turn_away(key, &Answer::Full, out),
-            None if next_owner != me => self.forward(key, &next_owner, out),
-            Some(_) | None => {
-                let (ver, data) = self.state_to_grant(key);
-                self.own_it(key, self.view.epoch, ver, data, out);
-            }
-        }
-    }
-
+impl Directory<'_> {
     /// Answers a member that wants to own `key`. A home without authority first asks all other members what they have.
-    pub(super) fn claim(&mut self, from: NodeId, key: Key, rests: u64, out: &mut dyn Effects) {
-        if !self.is_home(&key) || !self.can_serve(&from) {
-            return;
-        }
-        if self.own(&key).is_some() {
-            let msg = Msg::OwnerIs {
-                key,
-                owner: self.me.clone(),
-            };
-            return out.push(Effect::Send { to: from, msg });
-        }
-        if !self.has_authority(&key) {
-            return self.inquire(&key, Some((from, rests)), out);
-        }
-        match self.slots.get(&key) {
-            // An owner that has not confirmed counts as well: it may have received our grant.
-            Some(Slot::Rec(Rec {
-                owner: Some(owner),
-                confirmed,
-                ..
-            })) if **owner != from && self.placement.is_active(owner) && self.binds(*confirmed) => {
-                let msg = Msg::OwnerIs {
-                    key,
-                    owner: NodeId::clone(owner),
-                };
-                return out.push(Effect::Send { to: from, msg });
-            }
-            // `from` owns the key already, or has put the server to rest. In the second case its Hold is on the way, and it
-            // claims again. Only a record of an earlier epoch may be wrong: then we ask `from`, see `disbelieve`.
-            Some(Slot::Rec(Rec {
-                owner: Some(owner),
-                confirmed: true,
-                gen_,
-                ..
-            })) if **owner == from => {
-                if *gen_ < self.view.epoch {
-                    let msg = Msg::Inquire { key };
-                    out.push(Effect::Send { to: from, msg });
-                }
-                return;
-            }
-            Some(Slot::Rec(_) | Slot::Own(_)) | None => {}
-        }
-        if self.is_full_for(&key) {
-            let msg = Msg::Full { key };
-            return out.push(Effect::Send { to: from, msg });
-        }
-        match self.owner_for(&key, &from) {
-            Some(next_owner) if next_owner == from => {}
-            Some(owner) => {
-                // That node claims the key when the requests of `from` reach it.
-                let msg = Msg::OwnerIs { key, owner };
-                return out.push(Effect::Send { to: from, msg });
-            }
-            // `from` has the same view, and knows it.
-            None => return,
-        }
-        let (ver, data) = self.state_to_grant(&key);
-        let gen_ = self.view.epoch;
-        let rec = Rec {
-            gen_,
-            ver,
-            data: State::from_slice(&data),
-            owner: Some(self.shared(&from)),
-            confirmed: false,
-            acks: None,
-            stamp: 0,
-        };
-        self.store(&key, rec, None, out);
-        out.push(Effect::Send {
-            to: from,
-            msg: Msg::Grant {
-                key,
-                gen_,
-                ver,
-                data,
-                rests,
-            },
-        });
-    }
-
-    /// How many servers this part has, owned or copied.
-    pub fn servers(&self) -> usize {
-        self.slots.len() - self.slots.blanks()
-    }
-
-    /// Whether there is no room for a new server `key`. Only the home with authority asks: it knows whether the server exists.
-    fn is_full_for(&self, key: &Key) -> bool {
-        // Blanks have a limit of the same size for themselves. Only those beyond it take room from servers.
-        let blanks = self.slots.blanks().saturating_sub(self.slots_max);
-        let servers = self.servers() + blanks;
-        let is_left_over = |slot: &Slot| slot.role() == Role::Blank;
-        servers >= self.slots_max && self.slots.get(key).is_none_or(is_left_over)
-    }
-
-    /// Rejects the requests that wait for `key`, since nobody can own it.
-    pub(super) fn turn_away(&mut self, key: &Key, why: &Answer, out: &mut dyn Effects) {
-        let wanted = self.wanted.remove(key);
-        for pending in wanted.into_iter().flat_map(|wanted| wanted.pending) {
-            self.books.release(&pending);
-            let answer = pending.outcome(why.clone());
-            finish(pending.origin, answer, out);
-        }
-    }
-
-    /// Forwards the waiting requests to `owner`, which the home has named.
-    pub(super) fn owner_is(&mut self, key: &Key, owner: &NodeId, out: &mut dyn Effects) {
-        if self.own(key).is_none() && *owner != self.me && self.placement.is_active(owner) {
-            self.forward(key, owner, out);
-        }
-    }
-
-    /// Takes the grant of the home, which makes this node the owner.
-    pub(super) fn grant(
+    pub(super) fn claim(
         &mut self,
-        key: Key,
-        gen_: Epoch,
-        ver: u64,
-        data: Blob,
+        from: &NodeId,
+        key: Swept<'_>,
         rests: u64,
         out: &mut dyn Effects,
     ) {
-        let me = self.me.clone();
-        let timely = (gen_ == self.view.epoch || self.planted.has(Defect::LateGrant))
-            && self.is_since_rest(&key, rests);
-        let hosts = self.owner_for(&key, &me).as_ref() == Some(&me);
-        if self.own(&key).is_none() && self.can_serve(&me) && timely && hosts {
-            self.own_it(&key, gen_, ver, data, out);
+        let (cx, layout) = (self.cx, &self.cx.layout);
+        if !layout.is_home(&key) || !layout.can_serve(from) {
+            return;
+        }
+        let owner_is = |owner: &NodeId| Msg::OwnerIs {
+            key: key.to_key(),
+            owner: owner.clone(),
+        };
+        let slot = self.slots.get(key);
+        if let Some(Slot::Own(_)) = slot {
+            return out.send(from, owner_is(layout.me()));
+        }
+        if !has_authority(cx, self.inquiries, &key, slot) {
+            let claim = Some((from.clone(), rests));
+            return self.inquiries.ask(layout, &key, claim, out);
+        }
+        if let Some(owner) = live_owner(cx, slot).filter(|owner| *owner != from) {
+            return out.send(from, owner_is(owner));
+        }
+        if let Some(Slot::Rec(rec)) = slot
+            && rec.confirmed
+            && rec.owner.as_deref() == Some(from)
+        {
+            // `from` owns the key already, or has put the server to rest. In the second case its Hold is on the way, and it
+            // claims again. Only a record of an earlier epoch may be wrong: then we ask `from`, see `inquiry::disbelieve`.
+            if rec.gen_ < layout.epoch() {
+                out.send(from, Msg::Inquire { key: key.to_key() });
+            }
+            return;
+        }
+        if self.slots.is_full_for(key) {
+            return out.send(from, Msg::Full { key: key.to_key() });
+        }
+        match owner_for(cx, &key, from) {
+            Some(host) if host == from => self.grant(from, key, rests, out),
+            // That node claims the key when the requests of `from` reach it.
+            Some(host) => out.send(from, owner_is(host)),
+            // `from` has the same view, and knows that no member hosts the server type.
+            None => {}
+        }
+    }
+
+    /// Decides on the claim of the home itself. `host` is the node that may own the key: see [`owner_for`].
+    pub(super) fn claim_here(
+        &mut self,
+        key: Swept<'_>,
+        host: &NodeId,
+        out: &mut dyn Effects,
+    ) -> Verdict {
+        let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
+        if !has_authority(self.cx, self.inquiries, &key, slot) {
+            self.inquiries.ask(&self.cx.layout, &key, None, out);
+            return Verdict::Wait;
+        }
+        match live_owner(self.cx, slot) {
+            Some(owner) if owner != me => Verdict::OwnerIs(owner.clone()),
+            None if self.slots.is_full_for(key) => Verdict::Full,
+            None if host != me => Verdict::OwnerIs(host.clone()),
+            Some(_) | None => {
+                let (ver, data) = self.state_to_grant(key);
+                Verdict::Grant { ver, data }
+            }
+        }
+    }
+
+    /// Answers the claims that waited for an inquiry.
+    pub(super) fn answer(&mut self, key: Swept<'_>, claims: Claims, out: &mut dyn Effects) {
+        for (from, rests) in claims {
+            self.claim(&from, key, rests, out);
+        }
+    }
+
+    /// Answers all claims that wait for reports, since this home now has authority over all keys.
+    pub(super) fn end_inquiries(&mut self, out: &mut dyn Effects) {
+        for (key, claims) in self.inquiries.end_all() {
+            let key = self.slots.touch(self.cx, &key, out);
+            self.answer(key, claims, out);
         }
     }
 
     /// The owner of `key`, if it is another node, and this one is the home with authority.
-    pub(super) fn other_owner(&self, key: &Key) -> Option<NodeId> {
-        let owner = self.live_owner(key)?;
-        (owner != self.me && self.has_authority(key)).then_some(owner)
+    pub(super) fn other_owner(&self, key: Swept<'_>) -> Option<NodeId> {
+        let slot = self.slots.get(key);
+        let owner = live_owner(self.cx, slot).filter(|owner| *owner != self.cx.layout.me())?;
+        has_authority(self.cx, self.inquiries, &key, slot).then(|| owner.clone())
     }
 
-    fn live_owner(&self, key: &Key) -> Option<NodeId> {
-        match self.slots.get(key) {
-            Some(Slot::Rec(rec)) => rec
-                .owner
-                .as_deref()
-                .cloned()
-                .filter(|owner| self.placement.is_active(owner) && self.binds(rec.confirmed)),
-            Some(Slot::Own(_)) | None => None,
-        }
+    /// Records `to` as the owner that has not confirmed yet, and tells it so.
+    fn grant(&mut self, to: &NodeId, key: Swept<'_>, rests: u64, out: &mut dyn Effects) {
+        let (ver, data) = self.state_to_grant(key);
+        let (cx, slots) = (self.cx, &mut *self.slots);
+        let gen_ = cx.layout.epoch();
+        let rec = Rec::with_owner(gen_, ver, &data, cx.layout.shared(to), false);
+        Keeper { cx, slots }.store(key, rec, None, out);
+        let grant = Msg::Grant {
+            key: key.to_key(),
+            gen_,
+            ver,
+            data,
+            rests,
+        };
+        out.send(to, grant);
     }
 
-    /// Whether the home keeps to the owner in a record: even before the owner confirms, unless a defect is planted.
-    fn binds(&self, confirmed: bool) -> bool {
-        confirmed || !self.planted.has(Defect::RegrantUnconfirmed)
-    }
-
-    fn state_to_grant(&self, key: &Key) -> (u64, Blob) {
+    fn state_to_grant(&self, key: Swept<'_>) -> (u64, Blob) {
         match self.slots.get(key) {
             Some(Slot::Rec(rec)) => (rec.ver, Blob::from(&*rec.data)),
-            Some(Slot::Own(_)) | None => (self.dropped_at, Blob::EMPTY),
+            Some(Slot::Own(_)) | None => (self.slots.first_version(), Blob::EMPTY),
         }
-    }
-
-    /// Starts to find out where a server is, for a client.
-    pub(super) fn locate(&mut self, leased: bool, token: u64, key: Key, out: &mut dyn Effects) {
-        if self.locating.len() >= self.pending_max || !self.has_room(REQUEST_BYTES) {
-            let answer = Answer::Overloaded;
-            return out.answer(token, answer);
-        }
-        self.locating.insert(token, key);
-        self.books.held += REQUEST_BYTES;
-        self.ask_home(leased, token, out);
-    }
-
-    /// Asks the home where the server of this question is, or answers the question as the home.
-    pub(super) fn ask_home(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
-        let Some(key) = self.locating.get(&token) else {
-            return;
-        };
-        match self.placement.home(key) {
-            Some(home) if *home != self.me => {
-                out.push(Effect::Send {
-                    to: home.clone(),
-                    msg: Msg::Locate {
-                        key: key.clone(),
-                        token,
-                    },
-                });
-            }
-            Some(_) | None => {
-                let key = &key.clone();
-                self.touch(key, out);
-                if let Some(found) = self.located(leased, key) {
-                    self.stop_locating(token);
-                    out.push(Effect::Found { token, found });
-                }
-            }
-        }
-    }
-
-    /// What the home knows of `key`: `Some(None)` if there is no such server, none if this node may not answer. Without a lease
-    /// it may no longer be the home.
-    pub(super) fn located(&self, leased: bool, key: &Key) -> Option<Option<Located>> {
-        if !leased || !self.has_authority(key) || !self.can_serve(&self.me) {
-            return None;
-        }
-        let found = self.slots.get(key);
-        let found = found.filter(|slot| slot.role() != Role::Blank);
-        if found.is_some_and(Slot::has_lost_its_state) {
-            // The server lost its state, and its keepers may not know yet. Then it goes to rest, or gets a state again.
-            return None;
-        }
-        Some(found.map(|slot| match slot {
-            Slot::Own(own) => Located {
-                owner: Some(self.me.clone()),
-                keepers: own.keepers.iter().map(|(id, _)| id.clone()).collect(),
-                version: own.ver,
-            },
-            Slot::Rec(rec) => Located {
-                keepers: match &rec.owner {
-                    Some(owner) => {
-                        let keepers = self.placement.keepers(key, owner, self.backups);
-                        keepers.cloned().collect()
-                    }
-                    None => self.placement.top(key, self.backups).cloned().collect(),
-                },
-                owner: rec.owner.as_deref().cloned(),
-                version: rec.ver,
-            },
-        }))
     }
 }
+
+/// Whether we may answer claims for `key`. We must be its home, and either have been so since the last barrier we completed, or
+/// have a report from every member in this epoch. The first way makes failover immediate for keys whose home did not change.
+pub(super) fn has_authority(
+    cx: &Context,
+    inquiries: &Inquiries,
+    key: &Key,
+    slot: Option<&Slot>,
+) -> bool {
+    let presumes = cx.planted.has(Defect::NoBarrier)
+        || cx.planted.has(Defect::KnownRecordsAtOnce) && matches!(slot, Some(Slot::Rec(_)));
+    cx.layout.is_home(key)
+        && (cx.layout.was_home_before(key) || inquiries.has_heard_all(cx, key, slot) || presumes)
+}
+
+/// The node that may own `key` when `wants` asks for it: `wants` itself, if it hosts the server type. None if no member does.
+pub(super) fn owner_for<'a>(cx: &'a Context, key: &Key, wants: &'a NodeId) -> Option<&'a NodeId> {
+    let placement = cx.layout.placement();
+    if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
+        return Some(wants);
+    }
+    placement.first_host(key)
+}
+
+/// The active owner that a record names. An owner that has not confirmed counts as well: it may have received our grant.
+fn live_owner<'a>(cx: &Context, slot: Option<&'a Slot>) -> Option<&'a NodeId> {
+    let rec = slot?.as_rec()?;
+    if cx.planted.has(Defect::RegrantUnconfirmed) && !rec.confirmed {
+        return None;
+    }
+    rec.owner.as_deref().filter(|id| cx.layout.is_active(id))
+}
+
+#[cfg(test)]
+mod tests;

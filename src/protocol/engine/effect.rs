@@ -89,14 +89,14 @@ pub enum Effect {
     Progress(Epoch, Progress),
     /// No request is left, after `Quiesce`.
     Quiet,
-    /// An invariant of the protocol does not hold: a defect of ours.
-    Broken(&'static str),
+    /// An invariant of the protocol does not hold: a defect of ours. The text says what happened and what was expected.
+    Broken(String),
     /// We dropped a message that no correct member sends: its sender is broken or malicious.
     Refused {
         /// The sender.
         from: NodeId,
-        /// The rule that the message breaks.
-        rule: &'static str,
+        /// What arrived, and what was expected.
+        reason: String,
     },
 }
 
@@ -118,6 +118,21 @@ pub trait Effects {
     /// Takes an [`Effect::Answer`].
     fn answer(&mut self, token: u64, answer: Answer) {
         self.push(Effect::Answer { token, answer });
+    }
+}
+
+impl dyn Effects + '_ {
+    /// Takes an [`Effect::Send`].
+    pub(super) fn send(&mut self, to: &NodeId, msg: Msg) {
+        let to = to.clone();
+        self.push(Effect::Send { to, msg });
+    }
+
+    /// Takes an [`Effect::Refused`].
+    #[cold]
+    pub(super) fn refuse(&mut self, from: &NodeId, reason: String) {
+        let from = from.clone();
+        self.push(Effect::Refused { from, reason });
     }
 }
 

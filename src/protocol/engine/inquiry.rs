@@ -23,148 +23,174 @@
 //!   from then on the home has authority over this key.
 //!
 //! The barrier goes on at the same time: copies must be in place before the next loss, and surplus ones must be dropped.
+//!
+//! Rule: **Inquiry** (directory).
+//!
+//! [`Inquiries`] owns who has reported, and whose claims wait. It stores the reported copies through the [`Keeper`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::blob::Blob;
-use super::super::defect::Defect;
-use super::super::types::{Key, NodeId};
-use super::effect::{Effect, Effects};
-use super::messages::{Msg, Report};
-use super::slots::{Rec, Slot};
-use super::state::{Engine, Inquiry, PARKED_MAX};
+use super::context::Context;
+use super::effect::Effects;
+use super::keeper::Keeper;
+use super::layout::Layout;
+use super::messages::{Copied, Msg, Report};
+use super::slots::{Rec, Slot, Swept};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Key, NodeId};
 
-impl Engine {
+/// The most keys that a home asks about. It drops further claims, and their senders send them again.
+const INQUIRIES_MAX: usize = 4_096;
+
+/// The members that claim a key, each with the `rests` of its claim.
+pub(super) type Claims = BTreeMap<NodeId, u64>;
+
+/// The keys that this node asks all members about, in this epoch.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Inquiries {
+    by_key: BTreeMap<Key, Inquiry>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Inquiry {
+    claims: Claims,
+    /// The members that have reported. The slot has the newest state that they reported.
+    heard: BTreeSet<NodeId>,
+}
+
+/// The result of an inquiry.
+pub(super) enum Finding {
+    /// The member that has just reported owns the key. The claimants were told, and the inquiry has ended.
+    Owner,
+    /// This home may answer these claims now. The reports are its authority, so the inquiry stays until [`Inquiries::end`].
+    Authority(Claims),
+}
+
+impl Inquiries {
     /// Asks all members that have not reported yet what they have of `key`. `claim` waits for their reports. A claimant repeats
     /// its claim until we answer, and we then repeat the questions, so that lost messages do no harm.
-    pub(super) fn inquire(
+    pub(super) fn ask(
         &mut self,
+        layout: &Layout,
         key: &Key,
         claim: Option<(NodeId, u64)>,
         out: &mut dyn Effects,
     ) {
-        if self.inquiries.len() >= PARKED_MAX && !self.inquiries.contains_key(key) {
+        if self.by_key.len() >= INQUIRIES_MAX && !self.by_key.contains_key(key) {
             return;
         }
-        let inquiry = self.inquiries.entry(key.clone()).or_default();
+        let inquiry = self.by_key.entry(key.clone()).or_default();
         inquiry.claims.extend(claim);
-        for to in self.view.ids() {
-            if *to != self.me && !inquiry.heard.contains(to) {
-                out.push(Effect::Send {
-                    to: to.clone(),
-                    msg: Msg::Inquire { key: key.clone() },
-                });
-            }
-        }
+        inquiry.ask(layout, key, out);
     }
 
     /// Repeats all questions: a peer was connected that may have missed them, and the next claim may come late.
-    pub(super) fn inquire_again(&mut self, out: &mut dyn Effects) {
-        let keys: Vec<Key> = self.inquiries.keys().cloned().collect();
-        for key in keys {
-            self.inquire(&key, None, out);
+    pub(super) fn ask_again(&self, layout: &Layout, out: &mut dyn Effects) {
+        for (key, inquiry) in &self.by_key {
+            inquiry.ask(layout, key, out);
         }
     }
 
-    /// Reports to the home what this node has of `key`.
-    pub(super) fn inquired(&self, home: NodeId, key: Key, out: &mut dyn Effects) {
-        let report = match self.slots.get(&key) {
-            Some(Slot::Own(_)) => Report::Owner,
-            Some(Slot::Rec(rec)) if !self.is_settled(rec) => Report::Copy {
-                gen_: rec.gen_,
-                ver: rec.ver,
-                data: Blob::from(&*rec.data),
-            },
-            Some(Slot::Rec(_)) | None => Report::Nothing,
-        };
-        let msg = Msg::Report { key, report };
-        out.push(Effect::Send { to: home, msg });
-    }
-
-    /// Takes the report of a member about `key`.
-    pub(super) fn report(&mut self, from: NodeId, key: Key, report: Report, out: &mut dyn Effects) {
+    /// Takes the report of a member about `key`. Returns the result, if there is one now.
+    pub(super) fn report(
+        &mut self,
+        keeper: &mut Keeper<'_>,
+        from: &NodeId,
+        key: Swept<'_>,
+        report: Report,
+        out: &mut dyn Effects,
+    ) -> Option<Finding> {
         if report == Report::Nothing {
-            self.disbelieve(&from, &key, out);
+            disbelieve(keeper, from, key, out);
         }
-        if !self.inquiries.contains_key(&key) {
-            return;
-        }
+        let inquiry = self.by_key.get_mut(&key)?;
         match report {
-            Report::Owner => return self.found(key, &from, out),
+            Report::Owner => {
+                for to in inquiry.claims.keys().filter(|to| *to != from) {
+                    let (key, owner) = (key.to_key(), from.clone());
+                    out.send(to, Msg::OwnerIs { key, owner });
+                }
+                self.end(&key);
+                return Some(Finding::Owner);
+            }
             Report::Copy { gen_, ver, data } => {
-                if !self.merge(&from, &key, gen_, ver, &data, out) {
-                    return;
+                if !keeper.merge(from, key, Copied::hold(gen_, ver, &data), out) {
+                    return None;
                 }
             }
             Report::Nothing => {}
         }
-        let Some(inquiry) = self.inquiries.get_mut(&key) else {
-            return;
-        };
-        inquiry.heard.insert(from);
-        if self.has_inquired(&key)
-            && let Some(inquiry) = self.inquiries.get_mut(&key)
-        {
-            // The inquiry stays until the claims are answered: its reports are our authority to answer them.
-            let claims = std::mem::take(&mut inquiry.claims);
-            self.claims(&key, claims, out);
-            self.kick(&key, out);
-            self.inquiries.remove(&key);
-        }
-    }
-
-    /// Forgets that `member` owns `key`, since it has nothing of that key. Our record is from before the server went to rest,
-    /// and all later copies are lost. The report may come late: since then `member` can only have become the owner by a grant
-    /// of this epoch, and the record of that grant has this epoch as its generation.
-    fn disbelieve(&mut self, member: &NodeId, key: &Key, out: &mut dyn Effects) {
-        if let Some(Slot::Rec(rec)) = self.slots.get(key)
-            && rec.gen_ < self.view.epoch
-            && rec.owner.as_deref() == Some(member)
-        {
-            let rec = Rec::without_owner(rec.gen_, rec.ver, &rec.data);
-            self.store(key, rec, None, out);
-        }
-    }
-
-    /// Sends all claimants of `key` to its owner, and our own waiting requests as well.
-    fn found(&mut self, key: Key, owner: &NodeId, out: &mut dyn Effects) {
-        let Some(Inquiry { claims, .. }) = self.inquiries.remove(&key) else {
-            return;
-        };
-        for to in claims.into_keys().filter(|to| to != owner) {
-            let msg = Msg::OwnerIs {
-                key: key.clone(),
-                owner: owner.clone(),
-            };
-            out.push(Effect::Send { to, msg });
-        }
-        self.owner_is(&key, owner, out);
-    }
-
-    /// Answers all claims that wait for reports, since this home now has authority over all keys.
-    pub(super) fn end_inquiries(&mut self, out: &mut dyn Effects) {
-        for (key, inquiry) in std::mem::take(&mut self.inquiries) {
-            self.claims(&key, inquiry.claims, out);
-        }
-    }
-
-    fn claims(&mut self, key: &Key, claims: BTreeMap<NodeId, u64>, out: &mut dyn Effects) {
-        for (from, rests) in claims {
-            self.claim(from, key.clone(), rests, out);
-        }
+        inquiry.heard.insert(from.clone());
+        let cx = keeper.cx;
+        let is_over = is_granted(cx, keeper.slots.get(key)) || inquiry.has_all_reports(cx);
+        is_over.then(|| Finding::Authority(std::mem::take(&mut inquiry.claims)))
     }
 
     /// Whether every member has reported in this epoch what it has of `key`: the inquiry says so, or the grant after it.
-    pub(super) fn has_inquired(&self, key: &Key) -> bool {
-        let granted = match self.slots.get(key) {
-            Some(Slot::Rec(rec)) => rec.gen_ == self.view.epoch,
-            Some(Slot::Own(_)) | None => false,
-        };
-        let heard = |inquiry: &Inquiry| {
-            let reported = |id: &NodeId| *id == self.me || inquiry.heard.contains(id);
-            self.view.ids().all(reported)
-                || self.planted.has(Defect::PartialInquiry) && !inquiry.heard.is_empty()
-        };
-        granted || self.inquiries.get(key).is_some_and(heard)
+    pub(super) fn has_heard_all(&self, cx: &Context, key: &Key, slot: Option<&Slot>) -> bool {
+        let has_all = |inquiry: &Inquiry| inquiry.has_all_reports(cx);
+        is_granted(cx, slot) || self.by_key.get(key).is_some_and(has_all)
+    }
+
+    pub(super) fn end(&mut self, key: &Key) {
+        self.by_key.remove(key);
+    }
+
+    /// Ends all inquiries. Returns the claims that waited for them.
+    pub(super) fn end_all(&mut self) -> impl Iterator<Item = (Key, Claims)> + use<> {
+        let all = std::mem::take(&mut self.by_key).into_iter();
+        all.map(|(key, inquiry)| (key, inquiry.claims))
+    }
+
+    pub(super) fn is_within_limit(&self) -> bool {
+        self.by_key.len() <= INQUIRIES_MAX
     }
 }
+
+impl Inquiry {
+    fn ask(&self, layout: &Layout, key: &Key, out: &mut dyn Effects) {
+        for to in layout.peers().filter(|id| !self.heard.contains(id)) {
+            out.send(to, Msg::Inquire { key: key.clone() });
+        }
+    }
+
+    fn has_all_reports(&self, cx: &Context) -> bool {
+        cx.layout.peers().all(|id| self.heard.contains(id))
+            || cx.planted.has(Defect::PartialInquiry) && !self.heard.is_empty()
+    }
+}
+
+/// What a member with this slot reports to the home.
+pub(super) fn report_of(cx: &Context, slot: Option<&Slot>) -> Report {
+    match slot {
+        Some(Slot::Own(_)) => Report::Owner,
+        Some(Slot::Rec(rec)) if !rec.has_confirmed_owner(cx) => Report::Copy {
+            gen_: rec.gen_,
+            ver: rec.ver,
+            data: Blob::from(&*rec.data),
+        },
+        Some(Slot::Rec(_)) | None => Report::Nothing,
+    }
+}
+
+/// Whether the slot is the record of a grant of this epoch.
+fn is_granted(cx: &Context, slot: Option<&Slot>) -> bool {
+    matches!(slot, Some(Slot::Rec(rec)) if rec.gen_ == cx.layout.epoch())
+}
+
+/// Forgets that `member` owns `key`, since it has nothing of that key. Our record is from before the server went to rest,
+/// and all later copies are lost. The report may come late: since then `member` can only have become the owner by a grant
+/// of this epoch, and the record of that grant has this epoch as its generation.
+fn disbelieve(keeper: &mut Keeper<'_>, member: &NodeId, key: Swept<'_>, out: &mut dyn Effects) {
+    if let Some(Slot::Rec(rec)) = keeper.slots.get(key)
+        && rec.gen_ < keeper.cx.layout.epoch()
+        && rec.owner.as_deref() == Some(member)
+    {
+        let rec = Rec::without_owner(rec.gen_, rec.ver, &rec.data);
+        keeper.store(key, rec, None, out);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,155 +1,113 @@
 //! The keeper's side: it stores the states that owners put, and passes copies without an owner on to the nodes where they
 //! belong.
+//!
+//! Rule: **Keeper** (owner).
+//!
+//! The state of the rule is in the records. [`Keeper`] reads the context, and changes records.
 
-use super::super::blob::Blob;
-use super::super::defect::Defect;
-use super::super::types::{Epoch, Key, KeyRef, NodeId};
-use super::effect::{Effect, Effects};
-use super::messages::Msg;
-use super::slots::{Rec, Slot, State};
-use super::state::Engine;
+use super::context::Context;
+use super::effect::Effects;
+use super::messages::Copied;
+use super::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
+use crate::protocol::types::{Key, NodeId};
 
-impl Rec {
-    /// A copy without an owner. We know of no other node that has it.
-    pub(super) fn without_owner(gen_: Epoch, ver: u64, data: &[u8]) -> Self {
-        Self {
-            gen_,
-            ver,
-            data: State::from_slice(data),
-            owner: None,
-            confirmed: true,
-            acks: Some(0),
-            stamp: 0,
-        }
-    }
-
-    /// Whether two records are equal, wherever their copies are.
-    fn is(&self, other: &Self) -> bool {
-        (self.gen_, self.ver, &self.owner, self.confirmed)
-            == (other.gen_, other.ver, &other.owner, other.confirmed)
-            && self.data == other.data
-    }
+/// The keeper, with all that it may touch.
+pub(super) struct Keeper<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) slots: &'a mut Slots,
 }
 
-impl Engine {
-    /// Takes the state that an owner puts. Returns whether we keep it, so that the owner may count on this copy.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
+impl Keeper<'_> {
+    /// Takes the state that an owner puts. Returns whether we keep it, so that the owner may count on this copy. `same_epoch` is
+    /// false only with a planted defect.
     pub(super) fn put(
         &mut self,
         from: &NodeId,
-        key: KeyRef<'_>,
-        gen_: Epoch,
-        ver: u64,
-        data: &[u8],
+        key: SweptRef<'_>,
+        copied: Copied<'_>,
         same_epoch: bool,
         out: &mut dyn Effects,
     ) -> bool {
-        let mut refuse = |rule| {
-            let from = from.clone();
-            out.push(Effect::Refused { from, rule });
+        let Copied { gen_, ver, .. } = copied;
+        let layout = &self.cx.layout;
+        let refuse = |expected: String, out: &mut dyn Effects| {
+            let key = key.to_key();
+            let got = format!("a Put of {key:?} with generation {gen_} and version {ver}");
+            out.refuse(from, format!("got {got}; expected {expected}"));
             false
         };
-        let is_active = self.placement.is_active(from);
-        match self.slots.find_mut(key) {
+        match self.slots.stored(key) {
             // A late Put of an owner that has put the server to rest since. It does not wait for an acknowledgement.
-            Some(Slot::Own(own)) if (gen_, ver) < (own.gen_, own.ver) => return false,
-            Some(Slot::Rec(rec)) if rec.gen_ > gen_ && rec.ver > ver => return false,
-            Some(Slot::Own(_)) => {
-                return refuse("I1': at most one node owns a key at a time");
+            Some(Stored::Own(own)) if (gen_, ver) < (own.gen_, own.ver) => false,
+            Some(Stored::Rec(rec)) if rec.gen_ > gen_ && rec.ver > ver => false,
+            // I1': at most one node owns a key at a time.
+            Some(Stored::Own(own)) => {
+                let ours = format!("generation {} and version {}", own.gen_, own.ver);
+                refuse(
+                    format!("none, since this node owns the key with {ours}"),
+                    out,
+                )
             }
-            Some(Slot::Rec(rec)) if rec.gen_ > gen_ => {
-                return refuse("an owner's generation is never behind its keeper's");
-            }
+            Some(Stored::Rec(rec)) if rec.gen_ > gen_ => refuse(
+                format!("at least generation {}, which this node keeps", rec.gen_),
+                out,
+            ),
             // A newer version of the same owner is here already; its acknowledgement covers this one.
-            Some(Slot::Rec(rec)) if rec.gen_ == gen_ && rec.ver > ver => return false,
+            Some(Stored::Rec(rec)) if rec.gen_ == gen_ && rec.ver > ver => false,
             // The usual case: the next version from the owner that is known.
-            Some(Slot::Rec(rec))
+            Some(Stored::Rec(mut rec))
                 if rec.gen_ == gen_
                     && rec.confirmed
                     && rec.owner.as_deref() == Some(from)
-                    && is_active =>
+                    && layout.is_active(from) =>
             {
-                rec.ver = ver;
-                if rec.data.len() == data.len() {
-                    rec.data.copy_from_slice(data);
-                } else {
-                    rec.data = State::from_slice(data);
-                }
-                self.timers.note(|| key.to_key(), data);
-                return true;
+                rec.write(ver, copied.data);
+                true
             }
-            Some(Slot::Rec(_)) | None => {}
-        }
-        // Only a planted defect lets messages of other epochs pass, in which other nodes were keepers.
-        let is_keeper = || {
-            let placement = &self.placement;
-            let positions = placement.position(from).zip(placement.position(&self.me));
-            positions
-                .is_some_and(|(owner, me)| placement.is_keeper(key.hash(), owner, self.backups, me))
-        };
-        if same_epoch && !is_keeper() {
-            return refuse("an owner puts its state to its keepers alone");
-        }
-        let rec = Rec {
-            gen_,
-            ver,
-            data: State::from_slice(data),
-            owner: Some(self.shared(from)),
-            confirmed: true,
-            acks: None,
-            stamp: 0,
-        };
-        self.store(&key.to_key(), rec, None, out);
-        true
-    }
-
-    /// Takes a copy without an owner, and acknowledges it.
-    pub(super) fn hold(
-        &mut self,
-        from: NodeId,
-        key: Key,
-        gen_: Epoch,
-        ver: u64,
-        data: Blob,
-        out: &mut dyn Effects,
-    ) {
-        if self.merge(&from, &key, gen_, ver, &data, out) {
-            out.push(Effect::Send {
-                to: from,
-                msg: Msg::HoldAck { key, gen_, ver },
-            });
+            Some(Stored::Rec(_)) | None => key.with_key(|key| {
+                // In other epochs, other nodes were keepers.
+                if same_epoch && !self.keeps_for(from, &key) {
+                    let why = format!(
+                        "this node is no keeper for {from} in epoch {}",
+                        layout.epoch()
+                    );
+                    return refuse(format!("none, since {why}"), out);
+                }
+                let rec = Rec::with_owner(gen_, ver, copied.data, layout.shared(from), true);
+                self.store(key, rec, None, out);
+                true
+            }),
         }
     }
 
-    /// Keeps the newer of this state and the one that is here. False if no correct member can have sent this state.
+    /// Keeps the newer of a copy without an owner and the state that is here. False if no correct member can have sent this copy.
     pub(super) fn merge(
         &mut self,
         from: &NodeId,
-        key: &Key,
-        gen_: Epoch,
-        ver: u64,
-        data: &[u8],
+        key: Swept<'_>,
+        copied: Copied<'_>,
         out: &mut dyn Effects,
     ) -> bool {
-        let newer = match self.slots.get(key) {
-            Some(Slot::Own(own)) => {
-                if (gen_, ver) > (own.gen_, own.ver) {
-                    let from = from.clone();
-                    let rule = "an owner has the newest state there is";
-                    out.push(Effect::Refused { from, rule });
-                    return false;
-                }
-                false
+        let Copied { gen_, ver, .. } = copied;
+        match self.slots.get(key) {
+            Some(Slot::Own(own)) if (gen_, ver) > (own.gen_, own.ver) => {
+                let reason = format!(
+                    "got a copy of {:?} with generation {gen_} and version {ver}; \
+                     expected at most generation {} and version {}, with which this node owns the key",
+                    *key, own.gen_, own.ver
+                );
+                out.refuse(from, reason);
+                return false;
             }
-            Some(Slot::Rec(rec)) => (gen_, ver) > (rec.gen_, rec.ver),
-            None => true,
-        };
-        if newer {
-            let rec = Rec::without_owner(gen_, ver, data);
-            self.store(key, rec, Some(from), out);
-        } else {
-            // `from` has this copy, so that we need not send it back.
-            self.hold_ack(from, key, gen_, ver);
+            Some(Slot::Own(_)) => {}
+            Some(Slot::Rec(rec)) if (gen_, ver) <= (rec.gen_, rec.ver) => {
+                // `from` has this copy, so that we need not send it back.
+                self.slots.hold_ack(self.cx, from, key, gen_, ver);
+            }
+            Some(Slot::Rec(_)) | None => {
+                let rec = Rec::without_owner(gen_, ver, copied.data);
+                self.store(key, rec, Some(from), out);
+            }
         }
         true
     }
@@ -158,36 +116,34 @@ impl Engine {
     /// is a node that has the record already.
     pub(super) fn store(
         &mut self,
-        key: &Key,
+        key: Swept<'_>,
         mut rec: Rec,
         from: Option<&NodeId>,
         out: &mut dyn Effects,
     ) {
-        if let Some(Slot::Rec(old)) = self.slots.get(key)
-            && old.is(&rec)
-        {
+        if matches!(self.slots.get(key), Some(Slot::Rec(old)) if old.is(&rec)) {
             return;
         }
         let (gen_, ver) = (rec.gen_, rec.ver);
-        rec.acks = (!self.done_sent && !self.is_settled(&rec)).then_some(0);
-        let is_unsettled = rec.acks.is_some();
-        self.put_slot(key.clone(), Slot::Rec(rec));
+        let is_unsettled = !self.cx.barrier.is_done_sent() && !rec.has_confirmed_owner(self.cx);
+        rec.acks = is_unsettled.then_some(0);
+        self.slots.insert(key, Slot::Rec(rec));
         if is_unsettled {
             if let Some(from) = from {
-                self.hold_ack(from, key, gen_, ver);
+                self.slots.hold_ack(self.cx, from, key, gen_, ver);
             }
-            if self.send_holds(key, out) {
-                self.healing.sent.push_back(key.clone());
-            }
+            self.slots.send_holds(self.cx, key, out);
         }
     }
 
-    /// Whether the record has a live, confirmed owner, which sends the copies itself.
-    pub(super) fn is_settled(&self, rec: &Rec) -> bool {
-        (rec.confirmed || self.planted.has(Defect::OnlyDeadOwnersPushed))
-            && rec
-                .owner
-                .as_ref()
-                .is_some_and(|owner| self.placement.is_active(owner))
+    /// Whether this node is a keeper of `key` while `owner` owns it.
+    fn keeps_for(&self, owner: &NodeId, key: &Key) -> bool {
+        let (placement, backups) = (self.cx.layout.placement(), self.cx.layout.backups());
+        let me = placement.position(self.cx.layout.me());
+        let positions = placement.position(owner).zip(me);
+        positions.is_some_and(|(owner, me)| placement.is_keeper(key.hash(), owner, backups, me))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -211,7 +211,7 @@ pub enum Msg {
     Done {
         /// Whether the sender has the receiver's `Done`. If not, the receiver sends it again.
         heard: bool,
-        /// Whether the sender has neither older copies nor requests left from earlier views: see `engine/blanks.rs`.
+        /// Whether the sender has neither older copies nor requests left from earlier views: see `engine/slots/blanks.rs`.
         clean: bool,
     },
     /// A client's request, to the owner.
@@ -500,32 +500,8 @@ pub enum Input {
     Refuse,
 }
 
-impl Input {
-    /// The key that the sweep must look at before the step. None if there is no such key, or if the step itself has the sweep
-    /// look at it.
-    pub(super) fn key(&self) -> Option<&Key> {
-        match self {
-            Self::Locate { key, .. }
-            | Self::Cancel { key, .. }
-            | Self::Exited { key, .. }
-            | Self::Restart { key, .. }
-            | Self::Rest { key, .. } => Some(key),
-            Self::Request { .. }
-            | Self::Ran { .. }
-            | Self::Served { .. }
-            | Self::Message { .. }
-            | Self::Install(_)
-            | Self::Calm(_)
-            | Self::List { .. }
-            | Self::Heal
-            | Self::Tick
-            | Self::Linked
-            | Self::Leased
-            | Self::Quiesce
-            | Self::Refuse => None,
-        }
-    }
-}
+/// A record as others see it: generation, version, state, owner, confirmed.
+pub type Record<'a> = (Epoch, u64, &'a [u8], Option<&'a NodeId>, bool);
 
 /// The copy of a key that a member is to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -540,7 +516,27 @@ pub struct Copied<'a> {
     pub data: &'a [u8],
 }
 
-impl Copied<'_> {
+impl<'a> Copied<'a> {
+    /// The copy in a Put.
+    pub(super) fn put(gen_: Epoch, ver: u64, data: &'a [u8]) -> Self {
+        Self {
+            is_hold: false,
+            gen_,
+            ver,
+            data,
+        }
+    }
+
+    /// The copy in a Hold.
+    pub(super) fn hold(gen_: Epoch, ver: u64, data: &'a [u8]) -> Self {
+        Self {
+            is_hold: true,
+            gen_,
+            ver,
+            data,
+        }
+    }
+
     /// Turns the copy into a message.
     pub fn to_msg(self, key: Key) -> Msg {
         let Self {

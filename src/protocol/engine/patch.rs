@@ -2,30 +2,40 @@
 //!
 //! A keeper that has another version does not keep the copy, and says so like for any other copy. The owner then sends the whole
 //! state. A hash of the new state goes with the patch, so that a keeper never has anything else than its owner.
+//!
+//! Rule: **Patches** (frames).
+//!
+//! [`Patches`] owns the size from which a state is large. It reads one slot, and notes in the [`Bases`] of a peer what was sent.
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::delta::Delta;
-use super::super::types::{Key, NodeId};
-use super::effect::Effects;
 use super::messages::{Copied, Patch};
-use super::slots::Slot;
-use super::state::Engine;
+use super::slots::{Own, Rec};
 use super::store::bases::Bases;
+use crate::protocol::delta::Delta;
+use crate::protocol::types::{Key, NodeId};
 
-impl Patch {
-    /// The new state, if `old` is the right one.
-    fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
-        let new = self.delta.apply(old)?;
-        (xxh3_64(&new) == self.hash).then_some(new)
-    }
+/// From so many bytes on, a state is large.
+pub(super) const LARGE_BYTES: usize = 16 * 1024;
+
+/// Makes the patches of large states.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Patches {
+    large_bytes: usize,
 }
 
-impl Engine {
-    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent.
-    pub(crate) fn patch_of(
+impl Patches {
+    pub(super) fn new(large_bytes: usize) -> Self {
+        Self { large_bytes }
+    }
+
+    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent. `own` looks up the
+    /// slot, which only a large state needs.
+    pub(super) fn make<'a>(
         &self,
-        (key, peer): (&Key, &NodeId),
+        key: &Key,
+        own: impl FnOnce() -> Option<&'a Own>,
+        peer: &NodeId,
         copied: Copied<'_>,
         bases: &mut Bases,
     ) -> Option<Patch> {
@@ -35,10 +45,10 @@ impl Engine {
             ver,
             data: new,
         } = copied;
-        if is_hold || new.len() < self.large {
+        if is_hold || new.len() < self.large_bytes {
             return None;
         }
-        let own = self.own(key)?;
+        let own = own()?;
         // The server may have been at rest since, and the peer has a later version then.
         let acked = own.keepers.iter().find(|(id, _)| id == peer)?.1;
         let old = bases.acked(key, gen_);
@@ -54,32 +64,21 @@ impl Engine {
             hash: xxh3_64(new),
         })
     }
+}
 
-    /// Takes a patch of the installed epoch. Returns whether we keep the copy.
-    pub(crate) fn patch(&mut self, from: &NodeId, patch: &Patch, out: &mut dyn Effects) -> bool {
-        let Patch {
-            key,
-            gen_,
-            ver,
-            base,
-            ..
-        } = patch;
-        let Some(Slot::Rec(rec)) = self.slots.get(key) else {
-            return false;
-        };
-        if (rec.gen_, rec.ver) != (*gen_, *base) {
-            return false;
+impl Patch {
+    /// The new state, if the record has the version that the patch is for.
+    pub(super) fn apply_to(&self, rec: &Rec) -> Option<Vec<u8>> {
+        if (rec.gen_, rec.ver) != (self.gen_, self.base) {
+            return None;
         }
-        let Some(data) = patch.apply(&rec.data) else {
-            return false;
-        };
-        let copied = Copied {
-            is_hold: false,
-            gen_: *gen_,
-            ver: *ver,
-            data: &data,
-        };
-        self.keep(from, key.borrowed(), copied, out)
+        self.apply(&rec.data)
+    }
+
+    /// The new state, if `old` is the right one.
+    fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
+        let new = self.delta.apply(old)?;
+        (xxh3_64(&new) == self.hash).then_some(new)
     }
 }
 

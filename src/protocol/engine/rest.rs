@@ -37,68 +37,89 @@
 //! A server goes to rest only when the barrier is complete. Then every member is in this epoch and done with its sync, no copy
 //! of an earlier epoch is under way, and `healing` is free for the Holds. A leaving node puts no server to rest: the barrier
 //! hands over what it owns anyway.
+//!
+//! Rule: **Rest** (rest).
+//!
+//! [`Rests`] owns the count of the servers that were put to rest here. It turns the slot of an idle server into a record, and reads
+//! the context, the leave and the wanted requests.
 
-use super::super::defect::Defect;
-use super::super::types::{Epoch, Key};
+use super::context::Context;
 use super::effect::{Effect, Effects};
-use super::slots::{Rec, Server, Slot};
-use super::state::Engine;
+use super::leave::Leave;
+use super::slots::{Rec, Server, Slot, Slots, Swept};
+use super::wanted::Wanted;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Epoch, Key};
 
 /// How many servers of a part may have copies at rest under way. Further ones stay awake for now.
 const RESTING_MAX: usize = 1_024;
 
-impl Engine {
-    /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
-    #[doc(hidden)]
-    pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
-        let idle = self.own(key).is_some_and(|own| {
-            own.gen_ == gen_
-                && own.running.is_empty()
-                && own.waiting.is_empty()
-                && own.server != Server::Restarting
-                && !own.lags()
-                && own.keepers.is_empty() == (self.backups == 0)
-        });
-        idle && self.complete && !self.quiescing && self.healing.unsettled < RESTING_MAX
+/// Counts the servers that were put to rest here.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Rests {
+    count: u64,
+}
+
+impl Rests {
+    pub(super) fn count(&self) -> u64 {
+        self.count
     }
 
     /// Puts a server to rest that got no request for long, if it may rest.
-    pub(super) fn rest(&mut self, key: &Key, gen_: Epoch, out: &mut dyn Effects) {
-        if !self.may_rest(key, gen_) {
+    pub(super) fn rest(
+        &mut self,
+        cx: &Context,
+        slots: &mut Slots,
+        leave: &Leave,
+        key: Swept<'_>,
+        gen_: Epoch,
+        out: &mut dyn Effects,
+    ) {
+        if !may_rest(cx, slots, leave, &key, gen_) {
             return;
         }
-        let Some(Slot::Own(own)) = self.take_slot(key) else {
+        let Some(Slot::Own(own)) = slots.remove(key) else {
             return;
         };
         out.push(Effect::Stop {
-            key: key.clone(),
+            key: key.to_key(),
             gen_,
         });
-        self.rests += 1;
-        let step = u64::from(!self.planted.has(Defect::RestSameVersion));
-        let rec = Rec::without_owner(gen_, own.ver + step, &own.data);
-        self.put_slot(key.clone(), Slot::Rec(rec));
-        if self.send_holds(key, out) {
-            self.healing.sent.push_back(key.clone());
+        self.count += 1;
+        let mut rec = Rec::without_owner(gen_, own.ver + 1, &own.data);
+        if cx.planted.has(Defect::RestSameVersion) {
+            rec.ver = own.ver;
         }
-        if self.planted.has(Defect::RestWithoutAcks) {
-            self.settle_record(key);
-        }
-    }
-
-    /// Drops our record of `key` if it does not belong here, since all other copies are in place. Until the barrier is
-    /// complete, no record is surplus.
-    pub(super) fn rested(&mut self, key: &Key) {
-        if self.complete && !self.placement.is_top(key, self.backups, &self.me) {
-            self.take_slot(key);
+        slots.insert(key, Slot::Rec(rec));
+        slots.send_holds(cx, key, out);
+        if cx.planted.has(Defect::RestWithoutAcks) {
+            slots.settle_record(cx, key);
         }
     }
 
     /// Whether a grant of `key` answers a claim that this node made after it last put the server to rest. `rests` is the number
     /// in the claim.
-    pub(super) fn is_since_rest(&self, key: &Key, rests: u64) -> bool {
-        let wanted = self.wanted.get(key);
-        rests >= wanted.map_or(self.rests, |wanted| wanted.rests)
-            || self.planted.has(Defect::GrantBeforeRest)
+    pub(super) fn allow_grant(&self, cx: &Context, wanted: &Wanted, key: &Key, rests: u64) -> bool {
+        rests >= wanted.rests(key).unwrap_or(self.count) || cx.planted.has(Defect::GrantBeforeRest)
     }
 }
+
+/// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
+pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, gen_: Epoch) -> bool {
+    if !cx.barrier.is_complete() || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX {
+        return false;
+    }
+    // The sweep has ended before the barrier.
+    let own = slots.unswept().get(key).and_then(Slot::as_own);
+    own.is_some_and(|own| {
+        own.gen_ == gen_
+            && own.running.is_empty()
+            && own.waiting.is_empty()
+            && own.server != Server::Restarting
+            && !own.lags()
+            && own.keepers.is_empty() == (cx.layout.backups() == 0)
+    })
+}
+
+#[cfg(test)]
+mod tests;

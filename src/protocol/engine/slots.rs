@@ -1,177 +1,397 @@
-//! The slots of a part, one for each key: the state of a server that lives here, or a copy.
+//! The slots of a part, one for each key, with the copies that they lack. [`Slots`] is the only way to them.
+//!
+//! ```text
+//!   touch(key) ──▶ Swept ──▶ get, owned, stored, insert, remove        for the rules outside
+//!   ─────────────────────────────────────────────────────────────
+//!   sweep (when a slot meets a new view) ──▶ fit (what the view does to it)
+//!   healing (sends missing copies)    blanks (drops what deleted servers leave)
+//!   inventory (the table, and all counts)
+//! ```
+//!
+//! After an install, a slot may still be that of the old view. So a rule names a slot by a [`Swept`] key, and only [`Slots::touch`]
+//! makes one.
 
-use std::sync::Arc;
+mod blanks;
+mod fit;
+mod healing;
+mod inventory;
+mod prefetch;
+mod slot;
+mod sweep;
 
-use smallvec::SmallVec;
+use std::ops::Deref;
 
-use super::super::blob::Blob;
-use super::super::snapshot::is_blank;
-use super::super::types::{Epoch, NodeId};
-use super::messages::Request;
-use super::store::lagging::Listed;
-use super::store::queue::Queue;
-use super::store::table::{Role, Tagged};
+use super::context::Context;
+use super::effect::Effects;
+use super::layout::Change;
+use super::messages::Copied;
+use super::store::table::{Role, Table, Tagged};
+use super::store::timers::Timers;
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use blanks::Blanks;
+use healing::{Healer, Healing};
+use inventory::Inventory;
+use sweep::{GiveUp, Sweep, Sweeper};
 
-/// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
-pub(super) type Acks = u16;
+pub(super) use inventory::{Owned, Stored};
+pub use prefetch::PREFETCHED;
+pub(super) use slot::{Own, Rec, Server, Slot};
 
-/// The number of the install after which we last looked at a slot. The numbers wrap around.
-pub(super) type Stamp = u16;
+/// A key whose slot, if there is one, fits the installed view. It is a borrow, so no rule can keep it for a later step.
+#[derive(Clone, Copy)]
+pub(super) struct Swept<'a>(&'a Key);
 
-/// Where the answer to a request goes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Origin {
-    /// A client of this node, by the driver's token.
-    Local(u64),
-    /// A node that forwarded it, by that node's token.
-    Peer(NodeId, u64),
-}
-
-/// A request that is not answered yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Pending {
-    pub(super) origin: Origin,
-    pub(super) request: Request,
-}
-
-/// A request that was handled, and whose answer waits for the keepers.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Handled {
-    pub(super) ver: u64,
-    pub(super) pending: Pending,
-    pub(super) reply: Blob,
-}
-
-/// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, since the
-/// processor's cache has no room for all keys.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[repr(C)]
-pub(super) struct Own {
-    pub(super) gen_: Epoch,
-    pub(super) ver: u64,
-    /// The tick of the last Put.
-    pub(super) put_at: u64,
-    /// Where the key is in `lagging`.
-    pub(super) listed: Listed,
-    /// Keepers must have this version before this node is done with the epoch's sync.
-    pub(super) sync_ver: u64,
-    /// Whether this epoch's sync waits for the key.
-    pub(super) unsettled: bool,
-    pub(super) server: Server,
-    pub(super) stamp: Stamp,
-    /// The current keepers, each with the highest version of this generation that it acknowledged; mostly there is one.
-    pub(super) keepers: SmallVec<[(NodeId, Option<u64>); 1]>,
-    pub(super) data: Blob,
-    /// Requests that were handled. Their replies leave as soon as the keepers have the version.
-    pub(super) waiting: Queue<Handled>,
-    /// Requests for the server, in order, that it has not handled yet.
-    pub(super) running: Queue<Pending>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Server {
-    /// Started, as far as this part knows.
-    Up,
-    /// Ended; the supervisor will restart it.
-    Restarting,
-    /// Ended; the next request starts it.
-    Down,
-}
-
-/// The state in a record. A short state is in the record itself. There are millions of records, and a [`Blob`] would be larger.
-pub(super) type State = SmallVec<[u8; 16]>;
-
-/// A copy of a key that another node owns, or that no node owns.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Rec {
-    pub(super) gen_: Epoch,
-    pub(super) ver: u64,
-    pub(super) data: State,
-    /// All records of one owner share this id, since there are millions of records.
-    pub(super) owner: Option<Arc<NodeId>>,
-    /// Whether the owner has confirmed by a Put that it owns the key. A grant alone does not confirm that.
-    pub(super) confirmed: bool,
-    /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
-    pub(super) acks: Option<Acks>,
-    pub(super) stamp: Stamp,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Slot {
-    Own(Box<Own>),
-    Rec(Rec),
-}
-
-impl Slot {
-    /// Whether the slot has only the replies to past requests, and no state: the server was deleted, or its calls have failed.
-    pub(super) fn has_lost_its_state(&self) -> bool {
-        !self.data().is_empty() && is_blank(self.data())
+impl<'a> Swept<'a> {
+    pub(super) fn to_key(self) -> Key {
+        self.0.clone()
     }
 
-    /// The encoded snapshot of the server.
-    pub(super) fn data(&self) -> &[u8] {
-        match self {
-            Self::Own(own) => &own.data,
-            Self::Rec(rec) => &rec.data,
+    pub(super) fn borrowed(self) -> SweptRef<'a> {
+        SweptRef(self.0.borrowed())
+    }
+}
+
+impl Deref for Swept<'_> {
+    type Target = Key;
+
+    fn deref(&self) -> &Key {
+        self.0
+    }
+}
+
+/// As [`Swept`], for a key that borrows its name from a frame.
+#[derive(Clone, Copy)]
+pub(super) struct SweptRef<'a>(KeyRef<'a>);
+
+impl SweptRef<'_> {
+    /// Builds the key, which may allocate, and lends it to `then`.
+    pub(super) fn with_key<T>(self, then: impl FnOnce(Swept<'_>) -> T) -> T {
+        then(Swept(&self.0.to_key()))
+    }
+
+    pub(super) fn to_key(self) -> Key {
+        self.0.to_key()
+    }
+}
+
+/// The slots of a part.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Slots {
+    inventory: Inventory,
+    sweep: Sweep,
+    healing: Healing,
+    blanks: Blanks,
+    /// How many keys this part may have, owned or copied, before it refuses new servers.
+    max: usize,
+}
+
+/// One key at a time.
+impl Slots {
+    /// Adapts the slot of `key` to the installed view, if the sweep has not done so.
+    pub(super) fn touch<'k>(
+        &mut self,
+        cx: &Context,
+        key: &'k Key,
+        out: &mut dyn Effects,
+    ) -> Swept<'k> {
+        if self.sweep.is_running() {
+            self.sweeper(cx).touch(key.borrowed(), out);
+        }
+        Swept(key)
+    }
+
+    /// As [`touch`](Self::touch), for a borrowed key.
+    pub(super) fn touch_ref<'k>(
+        &mut self,
+        cx: &Context,
+        key: KeyRef<'k>,
+        out: &mut dyn Effects,
+    ) -> SweptRef<'k> {
+        if self.sweep.is_running() {
+            self.sweeper(cx).touch(key, out);
+        }
+        SweptRef(key)
+    }
+
+    pub(super) fn get(&self, key: Swept<'_>) -> Option<&Slot> {
+        self.inventory.table().get(&key)
+    }
+
+    pub(super) fn is_owned(&self, key: Swept<'_>) -> bool {
+        matches!(self.get(key), Some(Slot::Own(_)))
+    }
+
+    /// Opens the slot of `key`, if this node owns the key.
+    pub(super) fn owned<'a>(&'a mut self, key: Swept<'a>) -> Option<Owned<'a>> {
+        self.inventory.owned(key.0)
+    }
+
+    /// Opens the slot of `key`, if this node owns the key in this generation.
+    pub(super) fn owned_in<'a>(&'a mut self, key: Swept<'a>, gen_: Epoch) -> Option<Owned<'a>> {
+        self.owned(key).filter(|own| own.gen_ == gen_)
+    }
+
+    /// Opens the slot of `key` for a keeper.
+    pub(super) fn stored<'a>(&'a mut self, key: SweptRef<'a>) -> Option<Stored<'a>> {
+        self.inventory.stored(key.0)
+    }
+
+    pub(super) fn insert(&mut self, key: Swept<'_>, slot: Slot) {
+        self.inventory.insert(&key, slot);
+    }
+
+    pub(super) fn remove(&mut self, key: Swept<'_>) -> Option<Slot> {
+        self.inventory.remove(&key)
+    }
+
+    /// Drops the blank of `key`, if it has this version.
+    pub(super) fn erase(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64) {
+        blanks::erase(&mut self.inventory, &key, gen_, ver);
+    }
+
+    /// Sends the record of `key` to the nodes that lack it, now and until they acknowledge it.
+    pub(super) fn send_holds(&mut self, cx: &Context, key: Swept<'_>, out: &mut dyn Effects) {
+        self.healer(cx).send_holds(&key, out);
+    }
+
+    /// Notes that `from` has this version of the record of `key`.
+    pub(super) fn hold_ack(
+        &mut self,
+        cx: &Context,
+        from: &NodeId,
+        key: Swept<'_>,
+        gen_: Epoch,
+        ver: u64,
+    ) {
+        self.healer(cx).hold_ack(from, &key, gen_, ver);
+    }
+
+    /// Notes that all copies of the record of `key` are in place.
+    pub(super) fn settle_record(&mut self, cx: &Context, key: Swept<'_>) {
+        self.healer(cx).settle_record(&key);
+    }
+
+    /// Whether there is no room for a new server `key`. Only the home with authority asks: it knows whether the server exists.
+    pub(super) fn is_full_for(&self, key: Swept<'_>) -> bool {
+        // Blanks have a limit of the same size for themselves. Only those beyond it take room from servers.
+        let blanks = self.inventory.table().blanks().saturating_sub(self.max);
+        let is_left_over = |slot: &Slot| slot.role() == Role::Blank;
+        self.servers() + blanks >= self.max && self.get(key).is_none_or(is_left_over)
+    }
+
+    /// The copy of `key` that `to` lacks now.
+    pub(super) fn copy_of(&self, cx: &Context, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
+        let table = self.inventory.table();
+        let place = table.place_of(key.borrowed())?;
+        if self.sweep.is_stale(cx, &self.inventory, place) {
+            // The copy was queued under an earlier view.
+            return None;
+        }
+        healing::copy_for(cx, key, table.at(place)?, to)
+    }
+
+    /// The encoded snapshot of a server. No view changes a snapshot, so the key need not be swept.
+    pub(super) fn snapshot(&self, key: &Key) -> Option<&[u8]> {
+        self.inventory.table().get(key).map(Slot::data)
+    }
+
+    /// Replaces the snapshot of an owned server by one that remembers more requests. False if the server has another version.
+    pub(super) fn remember(&mut self, key: &Key, gen_: Epoch, ver: u64, data: Blob) -> bool {
+        let own = self.inventory.owned(key);
+        let own = own.filter(|own| (own.gen_, own.ver) == (gen_, ver));
+        own.map(|mut own| own.remember(data)).is_some()
+    }
+}
+
+/// All keys together.
+impl Slots {
+    pub(super) fn new() -> Self {
+        Self {
+            inventory: Inventory::default(),
+            sweep: Sweep::new(),
+            healing: Healing::default(),
+            blanks: Blanks::default(),
+            max: usize::MAX,
         }
     }
-}
 
-impl Slot {
-    /// Whether copies of the key are missing.
-    pub(super) fn is_unsettled(&self) -> bool {
-        match self {
-            Self::Own(own) => own.unsettled,
-            Self::Rec(rec) => rec.acks.is_some(),
+    pub(super) fn set_max(&mut self, max: usize) {
+        self.max = max;
+    }
+
+    pub(super) fn set_blanks_for(&mut self, ticks: u64) {
+        self.blanks.set_stay(ticks);
+    }
+
+    pub(super) fn set_swept_at_once(&mut self, places: usize) {
+        self.sweep.set_at_once(places);
+    }
+
+    /// All slots as they are, only to read. During a sweep, their owners and keepers may be those of an earlier view.
+    pub(super) fn unswept(&self) -> &Table<Slot> {
+        self.inventory.table()
+    }
+
+    /// Reads the memory that the next steps with these keys will need.
+    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
+        prefetch::prefetch_keys(self.inventory.table(), keys);
+    }
+
+    /// How many servers this part has, owned or copied.
+    pub(super) fn servers(&self) -> usize {
+        self.inventory.table().len() - self.inventory.table().blanks()
+    }
+
+    /// How many keys are known to lack copies in this view.
+    pub(super) fn unsettled(&self) -> usize {
+        self.inventory.unsettled()
+    }
+
+    /// The version that a new server begins with.
+    pub(super) fn first_version(&self) -> u64 {
+        self.blanks.first_version()
+    }
+
+    /// When to look at the servers that want a call.
+    pub(super) fn timers(&mut self) -> &mut Timers {
+        self.inventory.timers()
+    }
+
+    /// Takes the keys that lag since tick `by` or before off their list, and some keys that no longer lag.
+    pub(super) fn take_lagging(&mut self, by: u64) -> Vec<Key> {
+        self.inventory.take_lagging(by)
+    }
+
+    /// Begins to adapt the slots to the view that was just installed. `was_complete`: whether the barrier before was. If this node
+    /// leaves, `give_up` gets all keys that it owned.
+    pub(super) fn install(
+        &mut self,
+        cx: &Context,
+        change: Change,
+        was_complete: bool,
+        give_up: GiveUp<'_>,
+        out: &mut dyn Effects,
+    ) {
+        self.blanks.age(cx.tick, was_complete && change.is_next);
+        // If so, copies are missing only for keys that lag and for records without an owner. The sweep looks at these anyway.
+        let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
+        let growth = change.growth.filter(|_| all_fitted);
+        self.sweeper(cx).begin(growth, give_up, out);
+        self.heal(cx, out);
+    }
+
+    /// Whether [`heal`](Self::heal) has something to do.
+    pub(super) fn is_healing(&self) -> bool {
+        self.sweep.is_running() || self.healing.has_unsent()
+    }
+
+    /// Continues the sweep, and sends the next copies.
+    pub(super) fn heal(&mut self, cx: &Context, out: &mut dyn Effects) {
+        self.sweeper(cx).advance(out);
+        self.healer(cx).send_next(out);
+    }
+
+    /// Makes [`heal`](Self::heal) send all unacknowledged copies again: a peer was connected, and copies may have been lost with
+    /// its last connection.
+    pub(super) fn reopen_copies(&mut self) {
+        self.healing.reopen();
+    }
+
+    /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old.
+    pub(super) fn resend_copies(&mut self, cx: &Context, age: u64, out: &mut dyn Effects) {
+        self.healer(cx).resend(age, out);
+    }
+
+    /// Ends the healing if all copies that this node answers for are in place. Returns whether they are.
+    pub(super) fn try_end_healing(&mut self, cx: &Context) -> bool {
+        if self.sweep.is_running() {
+            return false;
+        }
+        if self.unsettled() > 0 {
+            return cx.planted.has(Defect::DoneWithoutAcks);
+        }
+        self.healing.clear();
+        true
+    }
+
+    /// Drops surplus records and old blanks, since the barrier is complete.
+    pub(super) fn drop_surplus(&mut self, cx: &Context, out: &mut dyn Effects) {
+        self.sweep.drop_surplus(&mut self.inventory);
+        self.blanks.drop_old(cx, &mut self.inventory, out);
+    }
+
+    /// Drops old blanks if this node serves alone.
+    pub(super) fn drop_blanks_alone(&mut self, cx: &Context) {
+        self.blanks.drop_alone(cx, &mut self.inventory);
+    }
+
+    /// Whether blanks wait for a new view.
+    pub(super) fn wants_view(&self, cx: &Context) -> bool {
+        self.blanks.wants_view(cx, &self.inventory)
+    }
+
+    /// Whether a blank may be dropped in this view, or in the next one.
+    pub(super) fn has_blanks(&self) -> bool {
+        !self.blanks.is_empty()
+    }
+
+    /// Checks all slots. Returns what was checked, and whether it is right.
+    pub(super) fn audit(&self, cx: &Context) -> [(&'static str, bool); 3] {
+        let table = self.inventory.table();
+        let is_stale = |place| self.sweep.is_stale(cx, &self.inventory, place);
+        let all_fit = table.unsorted().all(|(key, slot)| {
+            table.place_of(key.borrowed()).is_some_and(is_stale) || self.fits(cx, &key, slot)
+        });
+        [
+            ("what the table knows of slots", table.is_tagged()),
+            ("the slots that were looked at", all_fit),
+            ("the number of unsettled keys", self.inventory.is_counted()),
+        ]
+    }
+
+    /// Wipes what no later step depends on, as long as `key` is the only key.
+    pub(super) fn forget_history(&mut self, cx: &Context, key: &Key) {
+        let slot = self.inventory.table().get(key);
+        let is_surplus = matches!(slot, Some(Slot::Rec(_))) && !cx.layout.belongs_here(key);
+        let is_unsettled = slot.is_some_and(Slot::is_unsettled);
+        let has_swept = !self.sweep.is_running();
+        self.sweep.forget_history(is_surplus.then_some(key));
+        self.healing.forget_history(is_unsettled.then_some(key));
+        self.blanks.forget_history();
+        self.inventory.forget_history(key, cx.tick, has_swept);
+    }
+
+    /// Whether a slot fits the view.
+    fn fits(&self, cx: &Context, key: &Key, slot: &Slot) -> bool {
+        match slot {
+            Slot::Own(own) => {
+                let is_listed = own.listed.lags && self.inventory.lagging().has(key, own.listed);
+                // Copies in `healing` are sent again without being in `lagging`. Without keepers there are no copies.
+                let is_elsewhere = own.unsettled || own.keepers.is_empty();
+                cx.layout.keepers(key, cx.layout.me()).eq(own.keeper_ids())
+                    && (is_listed || is_elsewhere || own.waiting.is_empty() && !own.lags())
+            }
+            Slot::Rec(rec) => rec.owner.iter().all(|owner| cx.layout.is_active(owner)),
         }
     }
-}
 
-impl Slot {
-    pub(super) fn stamp(&self) -> Stamp {
-        match self {
-            Self::Own(own) => own.stamp,
-            Self::Rec(rec) => rec.stamp,
+    fn sweeper<'a>(&'a mut self, cx: &'a Context) -> Sweeper<'a> {
+        Sweeper {
+            cx,
+            sweep: &mut self.sweep,
+            inventory: &mut self.inventory,
+            healing: &mut self.healing,
+            blanks: &mut self.blanks,
         }
     }
 
-    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
-        match self {
-            Self::Own(own) => own.stamp = stamp,
-            Self::Rec(rec) => rec.stamp = stamp,
+    fn healer<'a>(&'a mut self, cx: &'a Context) -> Healer<'a> {
+        Healer {
+            cx,
+            healing: &mut self.healing,
+            inventory: &mut self.inventory,
         }
-    }
-}
-
-impl Tagged for Slot {
-    fn role(&self) -> Role {
-        match self {
-            Self::Own(_) => Role::Owned,
-            Self::Rec(rec) if rec.confirmed && rec.owner.is_some() => Role::Kept,
-            Self::Rec(rec) if rec.owner.is_none() && is_blank(&rec.data) => Role::Blank,
-            Self::Rec(_) => Role::Loose,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::store::table::Content;
-    use super::*;
-
-    #[test]
-    fn an_entry_of_the_table_takes_a_block_of_96_bytes() {
-        // mimalloc has blocks of 80, 96 and 112 bytes, and adds 7 for the alignment where a size is no power of two.
-        assert_eq!(size_of::<Content<Slot>>(), 88);
-    }
-
-    #[test]
-    fn the_role_of_a_record_tells_whether_its_owner_is_known() {
-        let role = |rec| Slot::Rec(rec).role();
-        let loose = || Rec::without_owner(Epoch(1), 1, b"1");
-        assert_eq!(role(loose()), Role::Loose);
-        let owner = Some(Arc::new(NodeId::new("a@h", 1)));
-        assert_eq!(role(Rec { owner, ..loose() }), Role::Kept);
-        assert_eq!(role(Rec::without_owner(Epoch(1), 2, b"\0")), Role::Blank);
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod index;
 pub(crate) mod lagging;
 #[cfg(test)]
 mod naive;
+pub(crate) mod peer_requests;
 pub(crate) mod queue;
 pub(crate) mod table;
 pub(crate) mod timers;

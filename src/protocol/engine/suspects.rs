@@ -22,18 +22,27 @@
 //!
 //! We cannot tell whether the node worked on a request when it died, nor whether a node that was voted out is dead. So some
 //! suspects are innocent. They are carried out once, like any request that is sent again: the server knows them by their ids.
+//!
+//! Rule: **Suspects** (retries).
+//!
+//! [`Suspects`] owns the suspects that wait, the trial, and the latest losses of members. [`Trials`] sends suspects through the
+//! [`Router`].
 
-use super::super::defect::Defect;
-use super::super::growing;
-use super::super::placement::Placement;
-use super::super::ring::Known;
-use super::super::snapshot::Snapshot;
-use super::super::types::{Epoch, Key, NodeId, NodeName};
+use std::collections::VecDeque;
+
+use super::books::{Origin, Pending};
+use super::context::Context;
 use super::effect::Effects;
+use super::forwards::{Forwarded, Forwards, Outbound};
+use super::layout::Layout;
 use super::messages::{Answer, Request};
-use super::owner::finish;
-use super::slots::{Pending, Slot};
-use super::state::{Engine, Forwarded, Loss, Suspect, Suspects, Trial};
+use super::routing::Router;
+use super::slots::Slots;
+use crate::protocol::defect::Defect;
+use crate::protocol::growing;
+use crate::protocol::ring::Known;
+use crate::protocol::snapshot::Snapshot;
+use crate::protocol::types::{Epoch, Key, NodeId, NodeName};
 
 /// A request goes to no further node when so many have died with it.
 const DEATHS_MAX: usize = 2;
@@ -46,196 +55,290 @@ const TRIAL_TICKS: u64 = 3;
 /// so that the last suspect leaves after five seconds at most. A client waits for ten, unless it is told otherwise.
 const TURN_TICKS: u64 = 10;
 
-impl Engine {
+/// The requests of this node's clients that were with a node when it died. They count as waiting requests, whose
+/// number is limited.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Suspects {
+    /// Those that have not left yet.
+    waiting: VecDeque<Outbound>,
+    /// Whether all copies are in place in this view.
+    is_calm: bool,
+    /// The one that left last. None once it is answered.
+    trial: Option<Trial>,
+    /// The tick when the first one left. None once no other waits.
+    since: Option<u64>,
+    /// The nodes that are not in this view because they handed over and left.
+    left: Vec<NodeId>,
+    /// The latest losses of members, the oldest first.
+    losses: VecDeque<Loss>,
+}
+
+/// The loss of a member. Further losses before the barrier belong to the same one: no suspect has left in between.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Loss {
+    name: NodeName,
+    /// When `timers` noticed the loss, in milliseconds since 1970.
+    noticed: Option<u64>,
+}
+
+/// The suspect that left last.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Trial {
+    key: Key,
+    /// The token under which it was forwarded.
+    token: u64,
+    /// The tick when it left.
+    since: u64,
+}
+
+impl Suspects {
     /// Notes, just before the install of a view, which nodes are not in it because they handed over and left.
-    pub fn note_leavers(&mut self, left: Vec<NodeId>) {
-        self.suspects.left = left;
+    pub(super) fn note_leavers(&mut self, left: Vec<NodeId>) {
+        self.left = left;
+    }
+
+    /// Whether suspects wait, or the last one may still end its node.
+    pub(super) fn is_busy(&self, forwards: &Forwards, tick: u64) -> bool {
+        !self.waiting.is_empty() || self.is_trying(forwards, tick)
+    }
+
+    /// Whether a request for `key` waits, or has just left.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        let trial = self.trial.iter().map(|trial| &trial.key);
+        let mut keys = self.waiting.iter().map(|suspect| &suspect.key).chain(trial);
+        keys.any(|of| of == key)
+    }
+
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Pending> {
+        self.waiting.iter().map(|suspect| &suspect.pending)
+    }
+
+    /// Takes out the request of a client that gave up.
+    pub(super) fn withdraw(&mut self, token: u64) -> Option<Pending> {
+        let at = self.requests().position(|p| p.token() == Some(token))?;
+        self.waiting.remove(at).map(|suspect| suspect.pending)
+    }
+
+    /// Notes `now` as the time of the losses that have no time yet.
+    pub(super) fn date_losses(&mut self, now: u64) {
+        for loss in &mut self.losses {
+            loss.noticed.get_or_insert(now);
+        }
+    }
+
+    /// The members that were lost at this time or later. Without a time, all that are remembered.
+    pub(super) fn lost_since(&self, time: Option<u64>) -> Vec<NodeName> {
+        let since = self.losses.iter().filter(|loss| time <= loss.noticed);
+        since.map(|loss| loss.name.clone()).collect()
+    }
+
+    pub(super) fn forget_losses(&mut self) {
+        self.losses.clear();
     }
 
     /// Notes a new view, in which copies may be missing.
-    pub(super) fn hold_suspects(&mut self) {
-        let suspects = &mut self.suspects;
-        (suspects.is_calm, suspects.trial, suspects.since) = (false, None, None);
-        self.unlinked.retain(|peer| self.view.contains(peer));
-        let before = self.lineage.iter().rev().nth(1);
-        let mut before = before.into_iter().flat_map(Placement::active);
-        let Some(lost) = before.find(|id| self.has_died(id)) else {
+    fn hold(&mut self, layout: &Layout) {
+        (self.is_calm, self.trial, self.since) = (false, None, None);
+        let Some(lost) = layout.active_before().find(|id| self.has_died(layout, id)) else {
             return;
         };
-        let losses = &mut self.suspects.losses;
-        // The lineage begins with the last complete barrier.
-        let was_complete = self.lineage.len() == 2;
-        match losses.back_mut().filter(|_| !was_complete) {
+        let was_complete = layout.has_changed_once();
+        match self.losses.back_mut().filter(|_| !was_complete) {
             Some(last) => last.noticed = None,
-            None => losses.push_back(Loss {
+            None => self.losses.push_back(Loss {
                 name: lost.name.clone(),
                 noticed: None,
             }),
         }
-        if losses.len() > DEATHS_MAX {
-            losses.pop_front();
+        if self.losses.len() > DEATHS_MAX {
+            self.losses.pop_front();
         }
     }
 
     /// Whether this member of the view before counts as dead. One that has handed over and left does not: no request has ended it.
     /// One that stopped without that does, since a request may have made its inside fail.
-    fn has_died(&self, id: &NodeId) -> bool {
-        !self.view.contains(id) && !self.suspects.left.contains(id)
+    fn has_died(&self, layout: &Layout, id: &NodeId) -> bool {
+        !layout.view().contains(id) && !self.left.contains(id)
     }
 
-    /// Takes back a request that we forwarded under the view before. If its node is still a member, that node gets it again.
-    pub(super) fn reconsider(&mut self, forwarded: Forwarded, out: &mut dyn Effects) {
-        let Forwarded {
-            to,
-            key,
-            mut pending,
-            mut dead,
-            has_left,
-            ..
-        } = forwarded;
-        pending.request.again = true;
-        // A condemned request harms nobody.
-        let is_harmless = !has_left || pending.request.is_condemned();
-        if self.has_died(&to) && !is_harmless {
-            dead.push(to.name.clone());
+    /// Whether the next suspect must wait for the last one, which may still end its node.
+    fn is_trying(&self, forwards: &Forwards, tick: u64) -> bool {
+        let Some(trial) = &self.trial else {
+            return false;
+        };
+        let is_late = self.since.is_some_and(|since| tick >= since + TURN_TICKS);
+        // If the connection to its node has ended, the node may be dead, and copies may be missing. The next view tells.
+        forwards.is_cut_off(trial.token) || !is_late && tick < trial.since + TRIAL_TICKS
+    }
+}
+
+/// The suspects, with all that they may touch.
+pub(super) struct Trials<'a> {
+    pub(super) suspects: &'a mut Suspects,
+    pub(super) router: Router<'a>,
+}
+
+impl Trials<'_> {
+    /// Takes back all requests that we forwarded under the view before, and holds the suspects until all copies are in place.
+    pub(super) fn install(&mut self, out: &mut dyn Effects) {
+        let layout = &self.router.cx.layout;
+        self.suspects.hold(layout);
+        for forwarded in self.router.forwards.recall(layout.view()) {
+            self.reconsider(forwarded, out);
         }
-        if dead.is_empty() {
-            return self.retry(key, pending, Some(to), out);
-        }
-        if self.is_deadly(&dead) {
-            self.condemn(&mut pending, &dead);
-            return self.retry(key, pending, None, out);
-        }
-        let suspect = Suspect { key, pending, dead };
-        if self.planted.has(Defect::SuspectAtOnce) {
-            return self.try_suspect(suspect, out);
-        }
-        self.suspects.add(suspect);
     }
 
-    /// Whether no other node may get a request with which these nodes died.
-    pub(super) fn is_deadly(&self, dead: &[NodeName]) -> bool {
-        dead.len() >= DEATHS_MAX && !self.planted.has(Defect::SuspectForever)
+    /// Takes in the call of a timer, which these nodes may have died with.
+    pub(super) fn accept(
+        &mut self,
+        token: u64,
+        key: Key,
+        dead: Vec<NodeName>,
+        request: Request,
+        out: &mut dyn Effects,
+    ) {
+        if self.router.leave.is_quiescing() || !self.router.books.has_room_for(&request) {
+            // The home looks again a moment later.
+            return out.answer(token, Answer::Overloaded);
+        }
+        let pending = self.router.books.enter(Origin::Local(token), request);
+        let suspect = Outbound { key, pending, dead };
+        if self.is_deadly(&suspect) {
+            return self.condemn(suspect, out);
+        }
+        self.suspects.waiting.push_back(suspect);
+        self.try_next(out);
     }
 
     /// Takes back a request that we forwarded under this token, since we own the server ourselves.
-    pub(super) fn take_back(&mut self, token: u64, forwarded: Forwarded, out: &mut dyn Effects) {
-        let Forwarded {
-            key, pending, dead, ..
-        } = forwarded;
-        self.touch(&key, out);
-        if dead.is_empty() || self.own(&key).is_some() {
-            self.retry(key, pending, None, out);
+    pub(super) fn take_back(&mut self, token: u64, request: Outbound, out: &mut dyn Effects) {
+        let key = self.router.slots.touch(self.router.cx, &request.key, out);
+        if request.dead.is_empty() || self.router.slots.is_owned(key) {
+            self.router.retry(&key, request.pending, None, out);
             return self.end_trial(token, out);
         }
         // The server has just gone to rest here, and its home does not know yet. The suspect leaves again after its trial.
-        let suspect = Suspect { key, pending, dead };
-        self.suspects.add(suspect);
+        self.suspects.waiting.push_back(request);
     }
 
     /// Notes that all parts of this node have completed the barrier of `epoch`, and begins to send the suspects.
     pub(super) fn calm(&mut self, epoch: Epoch, out: &mut dyn Effects) {
-        if epoch == self.view.epoch && self.complete {
+        let cx = self.router.cx;
+        if epoch == cx.layout.epoch() && cx.barrier.is_complete() {
             self.suspects.is_calm = true;
-            self.try_suspects(out);
+            self.try_next(out);
         }
     }
 
-    /// Whether suspects wait, or the last one may still end its node.
-    pub fn has_suspects(&self) -> bool {
-        !self.suspects.waiting.is_empty() || self.is_trying()
-    }
-
     /// Sends the next suspect if it may leave.
-    pub(super) fn try_suspects(&mut self, out: &mut dyn Effects) {
-        while self.suspects.is_calm && self.can_serve(&self.me) && !self.is_trying() {
+    pub(super) fn try_next(&mut self, out: &mut dyn Effects) {
+        let cx = self.router.cx;
+        while self.suspects.is_calm
+            && cx.layout.serves()
+            && !self.suspects.is_trying(self.router.forwards, cx.tick)
+        {
             let Some(suspect) = self.suspects.waiting.pop_front() else {
                 self.suspects.since = None;
                 return;
             };
-            self.suspects.since.get_or_insert(self.tick);
-            self.try_suspect(suspect, out);
+            self.suspects.since.get_or_insert(cx.tick);
+            self.send(suspect, out);
         }
-    }
-
-    /// Whether the next suspect must wait for the last one, which may still end its node.
-    fn is_trying(&self) -> bool {
-        let Suspects { trial, since, .. } = &self.suspects;
-        let Some(trial) = trial else {
-            return false;
-        };
-        // If the connection to its node has ended, the node may be dead, and copies may be missing. The next view tells.
-        let forwarded = self.forwarded.get(trial.token);
-        let is_cut_off = forwarded.is_some_and(|f| self.unlinked.contains(&f.to));
-        let is_late = since.is_some_and(|since| self.tick >= since + TURN_TICKS);
-        is_cut_off || !is_late && self.tick < trial.since + TRIAL_TICKS
     }
 
     /// Notes that the request forwarded under this token is answered. If it was a suspect, the next one follows.
     pub(super) fn end_trial(&mut self, token: u64, out: &mut dyn Effects) {
         let trial = &mut self.suspects.trial;
         if trial.take_if(|trial| trial.token == token).is_some() {
-            self.try_suspects(out);
+            self.try_next(out);
         }
-    }
-
-    /// Sends a suspect to another node, which handles it or names the owner of the server. Its client is here, and somebody must
-    /// be left to answer. Only if no other node can have the server does it run here.
-    fn try_suspect(&mut self, suspect: Suspect, out: &mut dyn Effects) {
-        let Suspect { key, pending, dead } = suspect;
-        self.touch(&key, out);
-        let other = self.other_host(&key).filter(|_| self.own(&key).is_none());
-        let Some(to) = other else {
-            return self.retry(key, pending, None, out);
-        };
-        self.forward_one(key.clone(), to, pending, dead, out);
-        self.suspects.trial = Some(Trial {
-            key,
-            token: self.next_token,
-            since: self.tick,
-        });
-    }
-
-    /// The first node in the ranking of `key` that can have the server, apart from this one.
-    fn other_host(&self, key: &Key) -> Option<NodeId> {
-        let mut ranked = self.placement.ranked(key);
-        let can_host = |id: &&NodeId| **id != self.me && self.placement.hosts(id, key.kind());
-        ranked.find(can_host).cloned()
     }
 
     /// Answers the clients of all suspects if this node is alone, since that may last. A node that only has no majority keeps
     /// them, as it keeps what it has forwarded.
-    pub(super) fn refuse_suspects(&mut self, out: &mut dyn Effects) {
-        if !self.can_serve(&self.me) {
-            for suspect in std::mem::take(&mut self.suspects.waiting) {
-                self.books.release(&suspect.pending);
-                finish(suspect.pending.origin, Answer::Unknown, out);
+    pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
+        if !self.router.cx.layout.serves() {
+            for Outbound { pending, .. } in std::mem::take(&mut self.suspects.waiting) {
+                self.router.books.finish(pending, Answer::Unknown, out);
             }
         }
     }
 
-    /// What the client of a condemned request gets if this node is the last one: it serves nobody, so the server cannot report the
-    /// crash. No other state is left than the one here. If that does not include the request, it was never carried out.
-    pub(super) fn last_word(&self, key: &Key, request: &Request) -> Option<Answer> {
-        let is_last = self.complete && self.view.members.len() == 1;
-        if !is_last || !request.is_condemned() {
-            return None;
+    /// Takes back a request that we forwarded under the view before. If its node is still a member, that node gets it again.
+    fn reconsider(&mut self, forwarded: Forwarded, out: &mut dyn Effects) {
+        let (cx, to, mut request) = (self.router.cx, forwarded.to, forwarded.outbound);
+        request.pending.mark_as_retry();
+        // A condemned request harms nobody.
+        let is_harmless = !forwarded.has_left || request.pending.request().is_condemned();
+        if self.suspects.has_died(&cx.layout, &to) && !is_harmless {
+            request.dead.push(to.name.clone());
         }
-        let data = self.slots.get(key).map_or(&[][..], Slot::data);
-        let Snapshot { ring, .. } = match data {
-            [] => Snapshot::default(),
-            data => growing::read(data).ok()?,
-        };
-        let is_new = ring.judge(request.ids(), self.planted) == Known::New;
-        is_new.then(|| Answer::Condemned(Box::new((key.clone(), request.clone()))))
+        if request.dead.is_empty() {
+            return self
+                .router
+                .retry(&request.key, request.pending, Some(to), out);
+        }
+        if self.is_deadly(&request) {
+            return self.condemn(request, out);
+        }
+        if cx.planted.has(Defect::SuspectAtOnce) {
+            return self.send(request, out);
+        }
+        self.suspects.waiting.push_back(request);
     }
 
-    pub(super) fn condemn(&mut self, pending: &mut Pending, dead: &[NodeName]) {
-        let before = pending.request.weight();
-        pending.request.condemn(dead);
-        if !self.has_room(pending.request.weight().saturating_sub(before)) {
-            pending.request.condemn_briefly();
-        }
-        self.books.held = self.books.held + pending.request.weight() - before;
+    /// Whether so many nodes died with a suspect that no handler may get it any more.
+    fn is_deadly(&self, suspect: &Outbound) -> bool {
+        suspect.dead.len() >= DEATHS_MAX && !self.router.cx.planted.has(Defect::SuspectForever)
+    }
+
+    /// Sends a suspect to its server, condemned.
+    fn condemn(&mut self, suspect: Outbound, out: &mut dyn Effects) {
+        let mut pending = suspect.pending;
+        self.router.books.condemn(&mut pending, &suspect.dead);
+        self.router.retry(&suspect.key, pending, None, out);
+    }
+
+    /// Sends a suspect to another node, which handles it or names the owner of the server. Its client is here, and somebody must
+    /// be left to answer. Only if no other node can have the server does it run here.
+    fn send(&mut self, suspect: Outbound, out: &mut dyn Effects) {
+        let (cx, router) = (self.router.cx, &mut self.router);
+        let key = router.slots.touch(cx, &suspect.key, out);
+        let Some(to) = other_host(&cx.layout, &key).filter(|_| !router.slots.is_owned(key)) else {
+            return router.retry(&key, suspect.pending, None, out);
+        };
+        let (key, since) = (key.to_key(), cx.tick);
+        let token = router.forwards.send(cx, router.books, to, suspect, out);
+        self.suspects.trial = Some(Trial { key, token, since });
     }
 }
+
+/// What the client of a condemned request gets if this node is the last one: it serves nobody, so the server cannot report the
+/// crash. No other state is left than the one here. If that does not include the request, it was never carried out.
+pub(super) fn last_word(
+    cx: &Context,
+    slots: &Slots,
+    key: &Key,
+    request: &Request,
+) -> Option<Answer> {
+    let is_last = cx.barrier.is_complete() && cx.layout.view().members.len() == 1;
+    if !is_last || !request.is_condemned() {
+        return None;
+    }
+    let Snapshot { ring, .. } = match slots.snapshot(key) {
+        None | Some([]) => Snapshot::default(),
+        Some(data) => growing::read(data).ok()?,
+    };
+    let is_new = ring.judge(request.ids(), cx.planted) == Known::New;
+    is_new.then(|| Answer::Condemned(Box::new((key.clone(), request.clone()))))
+}
+
+/// The first node in the ranking of `key` that can have the server, apart from this one.
+fn other_host(layout: &Layout, key: &Key) -> Option<NodeId> {
+    let placement = layout.placement();
+    let can_host = |id: &&NodeId| *id != layout.me() && placement.hosts(id, key.kind());
+    placement.ranked(key).find(can_host).cloned()
+}
+
+#[cfg(test)]
+mod tests;

@@ -236,11 +236,6 @@ impl<V: Tagged> Table<V> {
         self.entries.iter().map(|entry| &entry.content.1)
     }
 
-    /// The slots themselves, in no order.
-    pub(crate) fn into_values(self) -> impl Iterator<Item = V> {
-        self.entries.into_iter().map(|entry| entry.content.1)
-    }
-
     /// Whether the table has the right role for every slot, and the right count of blanks.
     pub(crate) fn is_tagged(&self) -> bool {
         let is_true = |entry: &Entry<V>| {

@@ -1,0 +1,98 @@
+//! Tests what the barrier waits for, and what waits for it.
+
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Effect, Input, Msg, Progress};
+
+#[test]
+fn a_node_without_peers_answers_nobody_and_its_barrier_completes() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    let effects = part.step(Input::Install(view(2, &["a@h"])));
+    assert!(has_progress(&effects, Progress::Complete));
+    assert_eq!(answers(&part.step(Input::Tick)), []);
+    // When there is a new node, it must get a copy before the client gets the answer.
+    assert_eq!(
+        puts(&part.step(Input::Install(view(3, &["a@h", "c@h"])))),
+        ["c@h"]
+    );
+    assert_eq!(answers(&part.acked("c@h", 1)), [reply(1, "one")]);
+}
+
+#[test]
+fn records_are_dropped_only_when_the_barrier_completes() {
+    let names = ["d@h", "a@h", "b@h", "c@h"];
+    let key = ranked(&names);
+    let mut part = Fixture::in_view("b@h", view(1, &["a@h", "b@h", "c@h"]), key.clone());
+    part.put("a@h", 1, 1, "1");
+    part.step(Input::Install(view(2, &names)));
+    assert!(part.engine.record(&key).is_some());
+    part.done_by(&["a@h", "c@h"]);
+    assert!(part.engine.record(&key).is_some());
+    part.done_by(&["d@h"]);
+    assert_eq!(part.engine.record(&key), None);
+}
+
+#[test]
+fn a_sync_waits_for_the_version_at_install_and_no_later_one() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    part.step(Input::Install(view(2, &["a@h", "c@h"])));
+    part.ask(2, request(2));
+    part.ran("two", Some("2"));
+    assert!(!part.engine.done_sent());
+    let effects = part.acked("c@h", 1);
+    assert!(has_progress(&effects, Progress::Sent));
+    assert_eq!(answers(&effects), [reply(1, "one")]);
+}
+
+#[test]
+fn a_done_is_said_again_until_it_is_heard() {
+    let mut part = Fixture::of("b@h");
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    assert_eq!(
+        sent_to("a@h", &effects),
+        [&Msg::Done {
+            heard: false,
+            clean: true
+        }]
+    );
+    part.done_by(&["a@h", "c@h"]);
+    assert!(part.engine.is_complete());
+    // A member that has not received the `Done` of this node says so, and gets it again.
+    let effects = part.hear(
+        "a@h",
+        Msg::Done {
+            heard: false,
+            clean: true,
+        },
+    );
+    assert_eq!(
+        effects,
+        [Effect::Send {
+            to: id("a@h"),
+            msg: Msg::Done {
+                heard: true,
+                clean: true
+            }
+        }]
+    );
+    assert_eq!(
+        part.hear(
+            "a@h",
+            Msg::Done {
+                heard: true,
+                clean: true
+            }
+        ),
+        []
+    );
+}
+
+#[test]
+fn the_barrier_waits_for_what_this_node_owns_since() {
+    let mut part = Fixture::of("a@h");
+    part.put("c@h", 1, 4, "4");
+    part.step(Input::Install(view(2, &["a@h", "b@h"])));
+    part.ask(1, request(1));
+    assert!(!part.engine.done_sent());
+    part.acked("b@h", 4);
+    assert!(part.engine.done_sent());
+}

@@ -1,0 +1,167 @@
+//! A part takes a message only from a member, in the installed epoch, and only if a correct member can have sent it. A forged message
+//! must not block a key, overflow a number, or make this node an owner without a grant of the home. Both nodes have the view, which
+//! says who may send what. The checks that need a slot are in `keeper` and `owner`, which read the slot anyway.
+//!
+//! Rule: **Message checks** (frames).
+//!
+//! The rule owns no state, and only reads the context. Each error says what arrived and what was expected.
+
+use super::context::Context;
+use super::layout::Layout;
+use super::messages::{Msg, Report};
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+
+/// The limit for versions. No server is written to that often, so a higher version is forged.
+const VERSION_MAX: u64 = 1 << 60;
+
+/// Why a part does not take a message now.
+pub(super) enum Objection {
+    /// The sender has a later view.
+    Early,
+    /// The sender has an earlier view, or is no member.
+    Late,
+    /// No correct member sends the message.
+    Forged(String),
+}
+
+/// Checks a message that `from` has sent in `epoch`.
+pub(super) fn message(
+    cx: &Context,
+    from: &NodeId,
+    epoch: Epoch,
+    msg: &Msg,
+) -> Result<(), Objection> {
+    let layout = &cx.layout;
+    if epoch > layout.epoch() {
+        return Err(Objection::Early);
+    }
+    if !layout.view().contains(from) {
+        return Err(Objection::Late);
+    }
+    if epoch < layout.epoch() {
+        return takes_late(cx, msg).then_some(()).ok_or(Objection::Late);
+    }
+    content(layout, from, msg).map_err(Objection::Forged)
+}
+
+/// Checks the numbers of a Put.
+pub(super) fn put(layout: &Layout, key: KeyRef<'_>, gen_: Epoch, ver: u64) -> Result<(), String> {
+    version(layout, "a Put", key, gen_, ver)
+}
+
+/// Checks the numbers of a Hold, and that its record belongs here.
+pub(super) fn hold(layout: &Layout, key: &Key, gen_: Epoch, ver: u64) -> Result<(), String> {
+    version(layout, "a Hold", key.borrowed(), gen_, ver)?;
+    is_top(layout, "a Hold", key, "at", layout.me())
+}
+
+/// Whether a message of an earlier epoch counts. None does, unless a defect is planted.
+fn takes_late(cx: &Context, msg: &Msg) -> bool {
+    let (put, grant) = (Defect::NoEpochCheckOnPut, Defect::LateGrant);
+    matches!(msg, Msg::Put { .. } | Msg::PutAck { .. }) && cx.planted.has(put)
+        || matches!(msg, Msg::Grant { .. }) && cx.planted.has(grant)
+}
+
+fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
+    let numbers = |what, key: &Key, gen_, ver| version(layout, what, key.borrowed(), gen_, ver);
+    let from_home = |what, key| is_home(layout, what, key, "from", from);
+    match msg {
+        Msg::Put { key, gen_, ver, .. } => put(layout, key.borrowed(), *gen_, *ver),
+        Msg::Hold { key, gen_, ver, .. } => hold(layout, key, *gen_, *ver),
+        Msg::PutAck { key, gen_, ver } => numbers("a PutAck", key, *gen_, *ver),
+        Msg::HoldAck { key, gen_, ver } => numbers("a HoldAck", key, *gen_, *ver),
+        Msg::Grant { key, gen_, ver, .. } => {
+            numbers("a Grant", key, *gen_, *ver)?;
+            from_home("a Grant", key)
+        }
+        Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
+        Msg::Inquire { key } => from_home("an Inquire", key),
+        Msg::Full { key } => from_home("a Full", key),
+        Msg::Report { key, report } => {
+            if let Report::Copy { gen_, ver, .. } = report {
+                numbers("a Report", key, *gen_, *ver)?;
+            }
+            is_home(layout, "a Report", key, "at", layout.me())
+        }
+        Msg::Erase { key, gen_, ver } => {
+            numbers("an Erase", key, *gen_, *ver)?;
+            is_top(layout, "an Erase", key, "from", from)
+        }
+        Msg::Forward { key, request, .. } if request.id.is_none() => Err(format!(
+            "got a request for {key:?} without an id; expected an id in every forwarded request"
+        )),
+        Msg::NotKnown(unknown) => Err(format!(
+            "got the answer that message type {} is not known; expected that a member knows all messages of this release",
+            unknown.kind
+        )),
+        Msg::Claim { .. }
+        | Msg::Done { .. }
+        | Msg::Forward { .. }
+        | Msg::Reply { .. }
+        | Msg::Locate { .. }
+        | Msg::Located { .. }
+        | Msg::Changed { .. }
+        | Msg::ListKeys { .. }
+        | Msg::Keys { .. }
+        | Msg::Patch(_) => Ok(()),
+    }
+}
+
+/// Checks that a state can have this generation and version.
+fn version(
+    layout: &Layout,
+    what: &str,
+    key: KeyRef<'_>,
+    gen_: Epoch,
+    ver: u64,
+) -> Result<(), String> {
+    let epoch = layout.epoch();
+    if gen_ <= epoch && ver < VERSION_MAX {
+        return Ok(());
+    }
+    Err(wrong_version(epoch, what, &key.to_key(), gen_, ver))
+}
+
+#[cold]
+fn wrong_version(epoch: Epoch, what: &str, key: &Key, gen_: Epoch, ver: u64) -> String {
+    if gen_ > epoch {
+        format!(
+            "got {what} of {key:?} with generation {gen_}; expected at most {epoch}, the epoch of the view"
+        )
+    } else {
+        format!("got {what} of {key:?} with version {ver}; expected less than {VERSION_MAX}")
+    }
+}
+
+/// Checks that `node` is the home of `key`. `side` is "from" for the sender, and "at" for the receiver.
+fn is_home(
+    layout: &Layout,
+    what: &str,
+    key: &Key,
+    side: &str,
+    node: &NodeId,
+) -> Result<(), String> {
+    let (home, epoch) = (layout.placement().home(key), layout.epoch());
+    if home == Some(node) {
+        return Ok(());
+    }
+    let home = home.map_or_else(|| "no node".to_owned(), NodeId::to_string);
+    Err(format!(
+        "got {what} of {key:?} {side} {node}; expected it {side} {home}, the home of the key in epoch {epoch}"
+    ))
+}
+
+/// Checks that a record of `key` without an owner lives on `node`. `side` is as for [`is_home`].
+fn is_top(layout: &Layout, what: &str, key: &Key, side: &str, node: &NodeId) -> Result<(), String> {
+    if layout.placement().is_top(key, layout.backups(), node) {
+        return Ok(());
+    }
+    let (top, epoch) = (Vec::from_iter(layout.top(key)), layout.epoch());
+    Err(format!(
+        "got {what} of {key:?} {side} {node}; expected it {side} one of {top:?}, which keep the record in epoch {epoch}"
+    ))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,16 @@
+//! What every rule may read. Rules get only a shared reference to it, so that the view, the barrier and the time stand still while a
+//! rule runs.
+
+use super::barrier::Barrier;
+use super::layout::Layout;
+use crate::protocol::defect::Planted;
+
+/// The circumstances of a step.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Context {
+    pub(super) layout: Layout,
+    pub(super) barrier: Barrier,
+    /// How many ticks have passed.
+    pub(super) tick: u64,
+    pub(super) planted: Planted,
+}

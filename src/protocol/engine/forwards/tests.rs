@@ -1,0 +1,194 @@
+//! Tests how a node forwards the requests of its clients.
+
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
+use crate::protocol::types::RequestId;
+
+#[test]
+fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
+    for (again, has_id) in [(false, true), (true, false)] {
+        let mut part = Fixture::of("b@h");
+        let request = Request {
+            payload: Blob::from(&[7; 20]),
+            once: true,
+            id: None,
+            again,
+            ..request(7)
+        };
+        let effects = part.ask_with(Some("c@h"), 1, request);
+        let [Msg::Forward { request, .. }] = sent_to("c@h", &effects)[..] else {
+            panic!("{effects:?}");
+        };
+        let once = request.ids().once;
+        assert_eq!(once, Some(RequestId::from([7; 16])));
+        assert_eq!(
+            (request.id.is_some(), request.call()),
+            (has_id, &[7; 4][..])
+        );
+    }
+}
+
+#[test]
+fn a_forwarded_request_has_an_id() {
+    let mut part = Fixture::of("c@h");
+    part.ask(
+        1,
+        Request {
+            id: None,
+            payload: data("x"),
+            again: false,
+            once: false,
+            span: 0,
+        },
+    );
+    let key = part.key.clone();
+    let effects = part.hear(
+        "a@h",
+        Msg::OwnerIs {
+            key,
+            owner: id("b@h"),
+        },
+    );
+    assert!(matches!(
+        sent_to("b@h", &effects)[..],
+        [Msg::Forward {
+            request: Request {
+                id: Some(_),
+                once: false,
+                span: 1,
+                ..
+            },
+            ..
+        }]
+    ));
+    let without = Request {
+        id: None,
+        ..request(5)
+    };
+    let forward = part.forward(5, without);
+    let effects = part.hear("b@h", forward);
+    assert!(matches!(effects[..], [Effect::Refused { .. }]));
+}
+
+/// Has the part forward a request without an id to b, and returns the span of the forwarded request.
+fn forwarded_span(part: &mut Fixture, token: u64) -> u16 {
+    let without = Request {
+        id: None,
+        ..request(0)
+    };
+    let effects = part.ask_with(Some("b@h"), token, without);
+    match sent_to("b@h", &effects)[..] {
+        [Msg::Forward { request, .. }] => request.span,
+        _ => panic!("it is not forwarded: {effects:?}"),
+    }
+}
+
+#[test]
+fn a_node_says_how_far_back_what_it_forwarded_is_not_over() {
+    let mut part = Fixture::of("c@h");
+    let answer = |token| Msg::Reply {
+        token,
+        answer: Answer::Reply(data("x")),
+    };
+    assert_eq!(forwarded_span(&mut part, 11), 1);
+    assert_eq!(forwarded_span(&mut part, 12), 2);
+    part.hear("b@h", answer(2));
+    assert_eq!(forwarded_span(&mut part, 13), 3, "the first is open");
+    part.hear("b@h", answer(1));
+    assert_eq!(forwarded_span(&mut part, 14), 2, "the third is");
+    let key = part.key.clone();
+    part.step(Input::Cancel { key, token: 13 });
+    assert_eq!(forwarded_span(&mut part, 15), 2, "it was given up");
+    // Under a new view, the requests are forwarded again with the same spans.
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let spans: Vec<u16> = sent_to("b@h", &effects)
+        .into_iter()
+        .filter_map(|msg| match msg {
+            Msg::Forward { request, .. } => Some(request.span),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(spans, [1, 2]);
+}
+
+#[test]
+fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
+    let owner = || id("b@h");
+    let mut asked = Fixture::of("c@h");
+    // This node does not own the key, and asks the home for the owner.
+    let forward = asked.forward(5, request(5));
+    let effects = asked.hear("a@h", forward);
+    assert_eq!(answers(&effects), []);
+    let key = asked.key.clone();
+    let effects = asked.hear(
+        "a@h",
+        Msg::OwnerIs {
+            key,
+            owner: owner(),
+        },
+    );
+    let elsewhere = |token| Msg::Reply {
+        token,
+        answer: Answer::Elsewhere(owner()),
+    };
+    assert_eq!(sent_to("a@h", &effects), [&elsewhere(5)]);
+    assert_eq!(sent_to("b@h", &effects), [] as [&Msg; 0]);
+
+    let mut of_client = Fixture::of("a@h");
+    of_client.put("b@h", 1, 1, "1");
+    of_client.ask_with(Some("c@h"), 7, request(5));
+    let span = |effects: &[Effect]| match sent_to("b@h", effects)[..] {
+        [
+            Msg::Forward {
+                token: 1, request, ..
+            },
+        ] => (request.id, request.again, request.span),
+        _ => panic!("it is not forwarded: {effects:?}"),
+    };
+    let effects = of_client.hear("c@h", elsewhere(1));
+    assert_eq!(span(&effects), (Some(RequestId(5)), false, 0));
+    // The first node no longer has it.
+    assert_eq!(of_client.hear("c@h", elsewhere(1)), []);
+    let answer = Msg::Reply {
+        token: 1,
+        answer: Answer::Reply(data("five")),
+    };
+    assert_eq!(answers(&of_client.hear("b@h", answer)), [reply(7, "five")]);
+}
+
+#[test]
+fn only_the_node_that_was_asked_answers_a_forwarded_request() {
+    let mut part = Fixture::of("c@h");
+    part.ask(7, request(1));
+    let key = part.key.clone();
+    part.hear(
+        "a@h",
+        Msg::OwnerIs {
+            key,
+            owner: id("b@h"),
+        },
+    );
+    let answer = |text| Msg::Reply {
+        token: 1,
+        answer: Answer::Reply(data(text)),
+    };
+    assert_eq!(part.hear("a@h", answer("forged")), []);
+    assert_eq!(answers(&part.hear("b@h", answer("one"))), [reply(7, "one")]);
+    assert_eq!(part.hear("b@h", answer("again")), []);
+}
+
+/// The owner usually stays the same in a new view, so this node need not ask a home that has just joined.
+#[test]
+fn what_is_forwarded_goes_there_again_under_a_new_view() {
+    let claims = |effects: &[Effect]| {
+        let sent = sent_to("a@h", effects).into_iter();
+        sent.filter(|msg| matches!(msg, Msg::Claim { .. })).count()
+    };
+    let mut part = Fixture::of("c@h");
+    part.ask_with(Some("b@h"), 1, request(1));
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    assert_eq!(claims(&effects), 0);
+    let again = |msg: &&Msg| matches!(msg, Msg::Forward { request, .. } if request.again);
+    assert!(sent_to("b@h", &effects).iter().any(again));
+}

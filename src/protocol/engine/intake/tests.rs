@@ -1,0 +1,135 @@
+//! Tests which requests a part takes in.
+
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Answer, Engine, Input, Msg, Request};
+
+#[test]
+fn requests_beyond_the_bound_are_refused_as_overloaded() {
+    // This node does not own the key, so the requests wait for the home's answer.
+    let mut part = Fixture::of("c@h");
+    for n in 0..PENDING_MAX as u64 {
+        assert_eq!(answers(&part.ask(n, request(n.into()))), []);
+    }
+    assert_eq!(
+        answers(&part.ask(99, request(99))),
+        [(99, Answer::Overloaded)]
+    );
+    // Each request that ends makes room for another one.
+    part.step(Input::Cancel {
+        key: part.key.clone(),
+        token: 0,
+    });
+    assert_eq!(answers(&part.ask(100, request(100))), []);
+}
+
+#[test]
+fn a_retry_of_what_is_still_in_hand_takes_its_place() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    let retry = Request {
+        again: true,
+        ..request(1)
+    };
+    assert_eq!(part.ask(2, retry.clone()), []);
+    let forward = part.forward(5, retry);
+    assert_eq!(part.hear("c@h", forward), []);
+    // There is only one answer, and it goes to the origin of the latest try.
+    let effects = part.acked("b@h", 1);
+    assert_eq!(answers(&effects), []);
+    let answer = Msg::Reply {
+        token: 5,
+        answer: Answer::Reply(data("one")),
+    };
+    assert_eq!(sent_to("c@h", &effects), [&answer]);
+}
+
+#[test]
+fn a_forwarded_request_that_comes_again_is_not_run_again_while_it_waits() {
+    let mut part = Fixture::of("a@h");
+    let forward = part.forward(5, request(5));
+    assert_eq!(runs(&part.hear("c@h", forward.clone())), 1);
+    assert_eq!(part.hear("c@h", forward.clone()), []);
+    part.ran("five", Some("5"));
+    assert_eq!(part.hear("c@h", forward.clone()), []);
+    let answer = Msg::Reply {
+        token: 5,
+        answer: Answer::Reply(data("five")),
+    };
+    assert_eq!(sent_to("c@h", &part.acked("b@h", 1)), [&answer]);
+    // The answer may have been lost. So the server gets the copy, and recognises it.
+    assert_eq!(runs(&part.hear("c@h", forward)), 1);
+}
+
+/// After a view change, a node forwards a request again that the owner is still handling. The request runs once, and the latest
+/// try gets the answer.
+#[test]
+fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    let key = part.key.clone();
+    let forward = |token, again| Msg::Forward {
+        key: key.clone(),
+        token,
+        request: Request {
+            again,
+            ..request(7)
+        },
+    };
+    assert_eq!(runs(&part.hear("c@h", forward(1, false))), 1);
+    assert_eq!(
+        runs(&part.hear("c@h", forward(2, true))),
+        0,
+        "it is with the server"
+    );
+    part.ran("seven", Some("7"));
+    assert_eq!(
+        runs(&part.hear("c@h", forward(3, true))),
+        0,
+        "it waits for the keeper"
+    );
+    let effects = part.acked("b@h", 2);
+    let answer = Answer::Reply(data("seven"));
+    assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 3, answer }]);
+}
+
+/// Each peer counts its own requests, so two peers can use the same token.
+#[test]
+fn two_peers_may_have_the_same_name_for_a_request() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    let key = part.key.clone();
+    let forward = |id| Msg::Forward {
+        key: key.clone(),
+        token: 1,
+        request: request(id),
+    };
+    assert_eq!(runs(&part.hear("b@h", forward(7))), 1);
+    assert_eq!(runs(&part.hear("c@h", forward(8))), 1);
+    part.ran("seven", Some("7"));
+    part.ran("eight", Some("8"));
+    assert_eq!(runs(&part.hear("c@h", forward(8))), 0, "it is in hand");
+    let effects = part.acked("b@h", 3);
+    for (to, reply) in [("b@h", "seven"), ("c@h", "eight")] {
+        let answer = Answer::Reply(data(reply));
+        assert_eq!(sent_to(to, &effects), [&Msg::Reply { token: 1, answer }]);
+    }
+    assert_eq!(runs(&part.hear("b@h", forward(9))), 1, "it was answered");
+    assert_eq!(part.engine.audit(), Ok(()));
+}
+
+#[test]
+fn one_key_does_not_use_up_the_whole_part() {
+    let names = ["a@h", "b@h", "c@h"];
+    let mut part = Fixture::of("a@h");
+    part.engine = Engine::new(id("a@h"), view(1, &names), 1, 1_600, 0);
+    let asked = (0..200).map(|token| answers(&part.ask(token, request(token.into()))).len());
+    assert_eq!(asked.sum::<usize>(), 100, "a sixteenth may wait");
+}
+
+#[test]
+fn one_key_without_an_owner_does_not_use_up_the_whole_part_either() {
+    let names = ["a@h", "b@h", "c@h"];
+    for me in ["a@h", "c@h"] {
+        let mut part = Fixture::of(me);
+        part.engine = Engine::new(id(me), view(1, &names), 1, 1_600, 0);
+        let asked = (0..200).map(|token| answers(&part.ask(token, request(token.into()))).len());
+        assert_eq!(asked.sum::<usize>(), 100, "a sixteenth may wait");
+    }
+}

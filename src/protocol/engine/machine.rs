@@ -1,0 +1,220 @@
+//! [`Engine`] holds the states of all rules, and lends each rule what it may touch. Only this module and its files see the fields.
+//! They decide which rule gets an input, and in which order rules run.
+//!
+//! `steps` takes the inputs, `install` a view, and `receive` the messages. `queries` answers the driver, and `inspect` the tests.
+
+mod inspect;
+mod install;
+mod queries;
+mod receive;
+mod steps;
+
+use super::barrier::Barrier;
+use super::books::{Books, Origin};
+use super::census::{Censuses, Lister};
+use super::context::Context;
+use super::directory::Directory;
+use super::effect::{Effect, Effects, Progress};
+use super::forwards::Forwards;
+use super::inquiry::Inquiries;
+use super::intake::Intake;
+use super::keeper::Keeper;
+use super::layout::Layout;
+use super::leave::Leave;
+use super::locate::{Locator, Questions};
+use super::messages::Request;
+use super::owner::Owner;
+use super::parked::Parked;
+use super::patch::{LARGE_BYTES, Patches};
+use super::rest::Rests;
+use super::routing::Router;
+use super::slots::{Slots, Swept};
+use super::suspects::{Suspects, Trials};
+use super::wanted::Wanted;
+use crate::protocol::defect::Planted;
+use crate::protocol::ring::Issuer;
+use crate::protocol::types::{Epoch, Key, NodeId};
+use crate::protocol::view::View;
+
+/// The state machine of one part of the key space at one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Engine {
+    cx: Context,
+    slots: Slots,
+    books: Books,
+    wanted: Wanted,
+    forwards: Forwards,
+    suspects: Suspects,
+    inquiries: Inquiries,
+    questions: Questions,
+    censuses: Censuses,
+    parked: Parked,
+    patches: Patches,
+    rests: Rests,
+    leave: Leave,
+}
+
+impl Engine {
+    /// The part number `part` of a node that is alone.
+    pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, part: u16) -> Self {
+        Self {
+            books: Books::new(Issuer::new(&me, part), pending_max),
+            cx: Context {
+                layout: Layout::new(me, view, backups),
+                barrier: Barrier::completed(),
+                tick: 0,
+                planted: Planted::NONE,
+            },
+            slots: Slots::new(),
+            wanted: Wanted::default(),
+            forwards: Forwards::default(),
+            suspects: Suspects::default(),
+            inquiries: Inquiries::default(),
+            questions: Questions::default(),
+            censuses: Censuses::default(),
+            parked: Parked::new(),
+            patches: Patches::new(LARGE_BYTES),
+            rests: Rests::default(),
+            leave: Leave::default(),
+        }
+    }
+
+    /// Sets the limit for the bytes that wait in this part.
+    #[must_use]
+    pub fn with_bytes_max(mut self, bytes_max: usize) -> Self {
+        let left = self.parked.take_share_of(bytes_max);
+        self.books.set_bytes_max(left);
+        self
+    }
+
+    /// Sets for how many ticks the record of a deleted server stays at least.
+    #[must_use]
+    pub fn with_blanks_for(mut self, ticks: u64) -> Self {
+        self.slots.set_blanks_for(ticks);
+        self
+    }
+
+    /// Sets the limit for the keys of this part, owned or copied. Beyond it, the part refuses new servers.
+    #[must_use]
+    pub fn with_slots_max(mut self, slots_max: usize) -> Self {
+        self.slots.set_max(slots_max);
+        self
+    }
+
+    /// Takes in a request of a client or of a peer, and sends it on its way.
+    fn accept(
+        &mut self,
+        key: Key,
+        origin: Origin,
+        request: Request,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        let swept = self.touch(&key, out);
+        let Some(pending) = self.intake().accept(swept, origin, request, out) else {
+            return;
+        };
+        let mut router = self.router();
+        match router.known_owner(swept, &pending, hint) {
+            Some(owner) => router.pass_on(key, owner, pending, out),
+            None => router.wait(swept, pending, out),
+        }
+    }
+
+    /// Ends every step: sends our `Done` if it is due, and reports if this part has become quiet.
+    fn follow_up(&mut self, out: &mut dyn Effects) {
+        if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
+            self.cx.barrier.say_done(&self.cx.layout, out);
+            self.try_complete(out);
+        }
+        self.leave.report(&self.books, &self.wanted, out);
+    }
+
+    /// Completes the barrier if all members are done, and runs all that has waited for it.
+    fn try_complete(&mut self, out: &mut dyn Effects) {
+        if !self.cx.barrier.try_complete(&self.cx.layout) {
+            return;
+        }
+        self.cx.layout.restart_lineage();
+        self.slots.drop_surplus(&self.cx, out);
+        out.push(Effect::Progress(self.cx.layout.epoch(), Progress::Complete));
+        self.directory().end_inquiries(out);
+        self.router().claim_again(0, out);
+    }
+
+    fn touch<'k>(&mut self, key: &'k Key, out: &mut dyn Effects) -> Swept<'k> {
+        self.slots.touch(&self.cx, key, out)
+    }
+
+    /// None if this node does not own the key in this generation.
+    fn owner<'a>(&'a mut self, key: Swept<'a>, gen_: Epoch) -> Option<Owner<'a>> {
+        Some(Owner {
+            cx: &self.cx,
+            own: self.slots.owned_in(key, gen_)?,
+            books: &mut self.books,
+        })
+    }
+
+    fn keeper(&mut self) -> Keeper<'_> {
+        Keeper {
+            cx: &self.cx,
+            slots: &mut self.slots,
+        }
+    }
+
+    fn directory(&mut self) -> Directory<'_> {
+        Directory {
+            cx: &self.cx,
+            slots: &mut self.slots,
+            inquiries: &mut self.inquiries,
+        }
+    }
+
+    fn intake(&mut self) -> Intake<'_> {
+        Intake {
+            books: &mut self.books,
+            slots: &mut self.slots,
+            wanted: &self.wanted,
+            leave: &self.leave,
+            planted: self.cx.planted,
+        }
+    }
+
+    fn router(&mut self) -> Router<'_> {
+        self.trials().router
+    }
+
+    fn trials(&mut self) -> Trials<'_> {
+        Trials {
+            suspects: &mut self.suspects,
+            router: Router {
+                cx: &self.cx,
+                wanted: &mut self.wanted,
+                forwards: &mut self.forwards,
+                books: &mut self.books,
+                slots: &mut self.slots,
+                inquiries: &mut self.inquiries,
+                rests: &self.rests,
+                leave: &self.leave,
+            },
+        }
+    }
+
+    fn locator(&mut self) -> Locator<'_> {
+        Locator {
+            cx: &self.cx,
+            questions: &mut self.questions,
+            books: &mut self.books,
+            slots: &mut self.slots,
+            inquiries: &self.inquiries,
+        }
+    }
+
+    fn lister(&mut self) -> Lister<'_> {
+        Lister {
+            cx: &self.cx,
+            censuses: &mut self.censuses,
+            slots: &self.slots,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Access for tests only: the model checker in `tests/` reads the state that decides the next step of a part.
+
+use super::Engine;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::books::{Handled, Pending};
+use crate::protocol::engine::patch::Patches;
+use crate::protocol::engine::slots::Slot;
+#[cfg(test)]
+use crate::protocol::engine::slots::Slots;
+use crate::protocol::types::{Key, NodeId};
+
+impl Engine {
+    /// Plants defects, which break rules on purpose. Only builds with debug assertions have any.
+    #[doc(hidden)]
+    pub fn plant(&mut self, planted: impl Into<Planted>) {
+        self.cx.planted = planted.into();
+    }
+
+    /// The defect that is planted, if any.
+    pub(crate) fn planted(&self) -> Planted {
+        self.cx.planted
+    }
+
+    /// Sets how many places one step of a sweep looks at.
+    #[doc(hidden)]
+    pub fn sweep_at_once(&mut self, places: usize) {
+        self.slots.set_swept_at_once(places);
+    }
+
+    /// Sets from how many bytes on a state counts as large.
+    #[doc(hidden)]
+    pub fn large_from(&mut self, bytes: usize) {
+        self.patches = Patches::new(bytes);
+    }
+
+    /// Whether the barrier of the installed epoch is complete.
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
+        self.cx.barrier.is_complete()
+    }
+
+    /// The version that each keeper of an owned key has acknowledged.
+    #[doc(hidden)]
+    pub fn acked_by(&self, key: &Key) -> &[(NodeId, Option<u64>)] {
+        self.own(key).map_or(&[], |own| own.keepers.as_slice())
+    }
+
+    /// Whether an acknowledgement by `id` of the Hold of `key` changes nothing.
+    #[doc(hidden)]
+    pub fn is_held_by(&self, key: &Key, id: &NodeId) -> bool {
+        let rec = self.slots.unswept().get(key).and_then(Slot::as_rec);
+        let Some(acks) = rec.and_then(|rec| rec.acks) else {
+            return true;
+        };
+        let rank = self.cx.layout.top(key).position(|ranked| ranked == id);
+        rank.is_none_or(|rank| acks & 1 << rank != 0)
+    }
+
+    /// Whether a record of a deleted server may be dropped here in this view, or in the next one.
+    #[doc(hidden)]
+    pub fn has_blanks(&self) -> bool {
+        self.slots.has_blanks()
+    }
+
+    /// How many servers were put to rest here.
+    #[doc(hidden)]
+    pub fn rests(&self) -> u64 {
+        self.rests.count()
+    }
+
+    /// Counts the waiting requests and bytes anew, and compares the result with the books.
+    ///
+    /// # Errors
+    /// Names the count that is wrong, or the limit that is exceeded.
+    #[doc(hidden)]
+    pub fn audit(&self) -> Result<(), String> {
+        let mut all: Vec<&Pending> = Vec::new();
+        let mut reply_bytes = 0;
+        for own in self.slots.unswept().values().filter_map(Slot::as_own) {
+            all.extend(own.running.iter());
+            all.extend(own.waiting.iter().map(Handled::pending));
+            reply_bytes += own.waiting.iter().map(|h| h.reply().len()).sum::<usize>();
+        }
+        all.extend(self.wanted.requests());
+        all.extend(self.forwards.requests());
+        all.extend(self.suspects.requests());
+        let questions = self.questions.tokens().len();
+        let bytes_max = self
+            .books
+            .bytes_max()
+            .saturating_add(self.parked.bytes_max());
+        let others = [
+            ("the forwarded requests", self.forwards.is_consistent()),
+            ("the parked messages", self.parked.is_consistent()),
+            ("the last of the lineage", self.cx.layout.is_consistent()),
+            ("the limit of bytes", self.held_bytes() <= bytes_max),
+            ("the limit of inquiries", self.inquiries.is_within_limit()),
+        ];
+        let books = self.books.audit(&all, reply_bytes, questions).into_iter();
+        let mut checks = books.chain(self.slots.audit(&self.cx)).chain(others);
+        match checks.find(|(_, holds)| !holds) {
+            Some((what, _)) => Err(what.to_owned()),
+            None => Ok(()),
+        }
+    }
+
+    /// Wipes what no later step depends on, as long as `key` is the only key: two parts that are equal
+    /// afterwards behave alike.
+    #[doc(hidden)]
+    pub fn forget_history(&mut self, key: &Key) {
+        self.cx.layout.forget_history(key);
+        self.cx.barrier.forget_history(self.slots.has_blanks());
+        self.forwards.forget_history();
+        if self.slots.timers().is_empty() {
+            self.suspects.forget_losses();
+        }
+        self.slots.forget_history(&self.cx, key);
+    }
+
+    /// The slots, for the tests of their own files.
+    #[cfg(test)]
+    pub(in super::super) fn slots(&mut self) -> &mut Slots {
+        &mut self.slots
+    }
+}

@@ -1,0 +1,55 @@
+//! The order in which the rules learn of a new view.
+
+use super::Engine;
+use crate::protocol::engine::barrier::Barrier;
+use crate::protocol::engine::effect::Effects;
+use crate::protocol::engine::inquiry::Inquiries;
+use crate::protocol::engine::leave;
+use crate::protocol::types::Key;
+use crate::protocol::view::View;
+
+impl Engine {
+    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped.
+    pub(super) fn install(&mut self, leased: bool, view: View, out: &mut dyn Effects) {
+        let Some(change) = self.cx.layout.install(view, self.cx.planted) else {
+            return;
+        };
+        if !change.is_same_cluster {
+            // Epochs of the old cluster mean nothing in the new one.
+            self.parked.take();
+        }
+        let was_complete = self.cx.barrier.is_complete();
+        self.cx.barrier = Barrier::open(self.is_clean(was_complete && change.is_next));
+
+        // What members said in the old view is void.
+        self.inquiries = Inquiries::default();
+        self.censuses.forget_answers();
+        self.books.forget_refused();
+
+        let rests = self.rests.count();
+        let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
+            leave::give_up(&mut self.books, &mut self.wanted, rests, key, own, out);
+        };
+        self.slots
+            .install(&self.cx, change, was_complete, &mut give_up, out);
+
+        // What we said in the old view is void, too. So we send again every request and question that has no answer.
+        self.trials().install(out);
+        self.router().drop_requests_of_peers();
+        self.router().claim_again(0, out);
+        self.locator().ask_again(leased, out);
+
+        for (from, epoch, msg) in self.parked.take() {
+            if epoch >= self.epoch() {
+                self.message(leased, &from, epoch, msg, out);
+            }
+        }
+    }
+
+    /// Whether this node has neither older copies nor requests left of earlier views: see `slots/blanks.rs`. `follows_barrier`:
+    /// whether it has completed the barrier of the epoch just before.
+    fn is_clean(&self, follows_barrier: bool) -> bool {
+        let mut requests = self.wanted.requests().chain(self.forwards.requests());
+        (follows_barrier || self.slots.unswept().is_empty()) && !requests.any(|p| p.request().again)
+    }
+}

@@ -1,0 +1,140 @@
+//! What a driver may ask between two steps. A query changes nothing, so it sees a slot as it is, even before the sweep has reached it.
+
+use super::Engine;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::messages::{Copied, Patch, Record};
+use crate::protocol::engine::slots::Own;
+use crate::protocol::engine::store::bases::Bases;
+use crate::protocol::engine::{directory, leave, owner, rest, timers};
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use crate::protocol::view::View;
+
+impl Engine {
+    /// The epoch that messages are sent in.
+    pub fn epoch(&self) -> Epoch {
+        self.cx.layout.epoch()
+    }
+
+    /// The installed view.
+    pub fn view(&self) -> &View {
+        self.cx.layout.view()
+    }
+
+    /// Whether this node sent its `Done` of the installed epoch.
+    pub fn done_sent(&self) -> bool {
+        self.cx.barrier.is_done_sent()
+    }
+
+    /// Whether [`Input::Heal`](super::super::Input::Heal) has something to do: keys to look at after an install, or copies to
+    /// send for the first time.
+    pub fn is_healing(&self) -> bool {
+        self.slots.is_healing()
+    }
+
+    /// Whether this part wants a new view with the same members, so that blanks can go.
+    pub fn wants_view(&self) -> bool {
+        self.slots.wants_view(&self.cx)
+    }
+
+    /// Whether suspects wait, or the last one may still end its node.
+    pub fn has_suspects(&self) -> bool {
+        self.suspects.is_busy(&self.forwards, self.cx.tick)
+    }
+
+    /// Whether the only requests left are those of peers that this node has not started. A leaving node never starts them.
+    pub fn is_quiet(&self) -> bool {
+        leave::is_quiet(&self.books, &self.wanted)
+    }
+
+    /// How many bytes of requests, replies and messages wait here.
+    pub fn held_bytes(&self) -> usize {
+        self.books.bytes() + self.parked.bytes()
+    }
+
+    /// How many servers this part has, owned or copied.
+    pub fn servers(&self) -> usize {
+        self.slots.servers()
+    }
+
+    /// The keys that this node owns, in no order: to sort millions would take long.
+    pub fn owned_keys(&self) -> impl Iterator<Item = Key> {
+        let slots = self.slots.unswept().unsorted();
+        slots.filter_map(|(key, slot)| slot.as_own().map(|_| key))
+    }
+
+    /// Reads the memory that the next steps with these keys will need; see [`PREFETCHED`](super::super::PREFETCHED).
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
+        self.slots.prefetch(keys);
+    }
+
+    /// Whether this node is the home of `key`, and may answer claims for it.
+    pub fn has_authority(&self, key: &Key) -> bool {
+        let slot = self.slots.unswept().get(key);
+        directory::has_authority(&self.cx, &self.inquiries, key, slot)
+    }
+
+    /// The keepers of `key`, if this node owns it.
+    pub fn keepers_of(&self, key: &Key) -> Option<impl Iterator<Item = &NodeId>> {
+        self.own(key).map(Own::keeper_ids)
+    }
+
+    /// Whether this node owns `key`, and in which generation.
+    pub fn owns(&self, key: &Key) -> Option<Epoch> {
+        self.own(key).map(|own| own.gen_)
+    }
+
+    /// The record of `key` that this node keeps for others.
+    pub fn record(&self, key: &Key) -> Option<Record<'_>> {
+        let rec = self.slots.unswept().get(key)?.as_rec()?;
+        let owner = rec.owner.as_deref();
+        Some((rec.gen_, rec.ver, &rec.data, owner, rec.confirmed))
+    }
+
+    /// The state of `key` if this node owns it: generation, version, state.
+    pub fn owned_state(&self, key: &Key) -> Option<(Epoch, u64, &Blob)> {
+        self.own(key).map(|own| (own.gen_, own.ver, &own.data))
+    }
+
+    /// The version of `key` from which its server may answer reads by itself. This is the latest version, if this node owns the
+    /// key, all keepers have that version, and no reply waits for them.
+    pub fn settled_at(&self, key: &Key) -> Option<u64> {
+        owner::settled_at(&self.cx, self.own(key)?)
+    }
+
+    /// The version of a server that all its keepers have. None if this node does not own the server in that generation.
+    pub fn backed_up(&self, key: &Key, gen_: Epoch) -> Option<u64> {
+        let own = self.own(key).filter(|own| own.gen_ == gen_)?;
+        Some(own.acked().unwrap_or(0))
+    }
+
+    /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
+    #[doc(hidden)]
+    pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
+        rest::may_rest(&self.cx, &self.slots, &self.leave, key, gen_)
+    }
+
+    /// The time for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.
+    pub fn time_of(&self, key: &Key, now: u64) -> u64 {
+        timers::time_of(&self.slots, key, now)
+    }
+
+    /// The copy of `key` that `to` lacks now. None if `to` has it, or need not keep it any more.
+    pub fn copy_of(&self, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
+        self.slots.copy_of(&self.cx, key, to)
+    }
+
+    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent.
+    pub(crate) fn patch_of(
+        &self,
+        (key, peer): (&Key, &NodeId),
+        copied: Copied<'_>,
+        bases: &mut Bases,
+    ) -> Option<Patch> {
+        self.patches
+            .make(key, || self.own(key), peer, copied, bases)
+    }
+
+    pub(super) fn own(&self, key: &Key) -> Option<&Own> {
+        self.slots.unswept().get(key)?.as_own()
+    }
+}

@@ -1,0 +1,245 @@
+//! Has each message of a peer checked, and passes it to its rule.
+
+use super::Engine;
+use crate::protocol::engine::books::Origin;
+use crate::protocol::engine::checks::{self, Objection};
+use crate::protocol::engine::effect::{Effect, Effects};
+use crate::protocol::engine::inquiry;
+use crate::protocol::engine::messages::{Answer, Copied, Msg, Patch};
+use crate::protocol::engine::slots::{PREFETCHED, Slot};
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+
+impl Engine {
+    /// Takes the step of an [`Input::Message`](super::super::Input::Message).
+    pub fn receive(
+        &mut self,
+        leased: bool,
+        from: &NodeId,
+        epoch: Epoch,
+        msg: Msg,
+        out: &mut dyn Effects,
+    ) {
+        self.message(leased, from, epoch, msg, out);
+        self.follow_up(out);
+    }
+
+    /// Takes a Put or a Hold of the installed epoch, as `receive` does. Returns whether we keep the copy. The caller
+    /// acknowledges many copies together: an acknowledgement for each would double the traffic.
+    pub fn keep(
+        &mut self,
+        from: &NodeId,
+        key: KeyRef<'_>,
+        copied: Copied<'_>,
+        out: &mut dyn Effects,
+    ) -> bool {
+        if !self.view().contains(from) {
+            out.push(Effect::ShowView(from.clone()));
+            return false;
+        }
+        let Copied { gen_, ver, .. } = copied;
+        let kept = if copied.is_hold {
+            let key = key.to_key();
+            checks::hold(&self.cx.layout, &key, gen_, ver).map(|()| {
+                let key = self.touch(&key, out);
+                self.keeper().merge(from, key, copied, out)
+            })
+        } else {
+            checks::put(&self.cx.layout, key, gen_, ver).map(|()| {
+                let key = self.slots.touch_ref(&self.cx, key, out);
+                self.keeper().put(from, key, copied, true, out)
+            })
+        };
+        self.follow_up(out);
+        kept.unwrap_or_else(|reason| {
+            out.refuse(from, reason);
+            false
+        })
+    }
+
+    /// Takes the acknowledgement of many copies that `from` keeps in the installed epoch. Each copy is a key, whether it is a
+    /// Hold, its generation and its version.
+    pub fn kept(
+        &mut self,
+        leased: bool,
+        from: &NodeId,
+        copies: &[(Key, (bool, Epoch, u64))],
+        out: &mut dyn Effects,
+    ) {
+        for copies in copies.chunks(PREFETCHED) {
+            self.prefetch(copies.iter().map(|(key, _)| key.borrowed()));
+            for (key, (is_hold, gen_, ver)) in copies {
+                let key = self.touch(key, out);
+                if *is_hold {
+                    self.slots.hold_ack(&self.cx, from, key, *gen_, *ver);
+                } else if let Some(mut owner) = self.owner(key, *gen_) {
+                    owner.put_ack(leased, from, *ver, out);
+                }
+            }
+        }
+        self.follow_up(out);
+    }
+
+    /// Takes a patch of the installed epoch. Returns whether we keep the copy.
+    pub(crate) fn patch(&mut self, from: &NodeId, patch: &Patch, out: &mut dyn Effects) -> bool {
+        // No view changes the version or the state of a record.
+        let rec = self.slots.unswept().get(&patch.key).and_then(Slot::as_rec);
+        let Some(data) = rec.and_then(|rec| patch.apply_to(rec)) else {
+            return false;
+        };
+        let copied = Copied::put(patch.gen_, patch.ver, &data);
+        self.keep(from, patch.key.borrowed(), copied, out)
+    }
+
+    /// Takes a message of any epoch.
+    pub(super) fn message(
+        &mut self,
+        leased: bool,
+        from: &NodeId,
+        epoch: Epoch,
+        msg: Msg,
+        out: &mut dyn Effects,
+    ) {
+        match checks::message(&self.cx, from, epoch, &msg) {
+            Ok(()) => self.dispatch(leased, from, epoch, msg, out),
+            Err(Objection::Early) => {
+                out.push(Effect::WantView(from.clone()));
+                self.parked.park(from, epoch, msg);
+            }
+            Err(Objection::Late) => out.push(Effect::ShowView(from.clone())),
+            Err(Objection::Forged(reason)) => out.refuse(from, reason),
+        }
+    }
+
+    /// The table of which rule takes which message.
+    fn dispatch(
+        &mut self,
+        leased: bool,
+        from: &NodeId,
+        epoch: Epoch,
+        msg: Msg,
+        out: &mut dyn Effects,
+    ) {
+        match msg {
+            Msg::Claim { key, rests } => {
+                let key = self.touch(&key, out);
+                self.directory().claim(from, key, rests, out);
+            }
+            Msg::OwnerIs { key, owner } => {
+                let key = self.touch(&key, out);
+                self.router().owner_is(key, &owner, out);
+            }
+            Msg::Full { key } => {
+                let key = self.touch(&key, out);
+                self.router().turn_away(&key, &Answer::Full, out);
+            }
+            Msg::Grant {
+                key,
+                gen_,
+                ver,
+                data,
+                rests,
+            } => {
+                let key = self.touch(&key, out);
+                self.router().granted(key, gen_, ver, data, rests, out);
+            }
+            Msg::Put {
+                key,
+                gen_,
+                ver,
+                data,
+            } => {
+                let swept = self.touch(&key, out).borrowed();
+                let (copied, same_epoch) = (Copied::put(gen_, ver, &data), epoch == self.epoch());
+                if self.keeper().put(from, swept, copied, same_epoch, out) {
+                    out.send(from, Msg::PutAck { key, gen_, ver });
+                }
+            }
+            Msg::PutAck { key, gen_, ver } => {
+                let key = self.touch(&key, out);
+                if let Some(mut owner) = self.owner(key, gen_) {
+                    owner.put_ack(leased, from, ver, out);
+                }
+            }
+            Msg::Hold {
+                key,
+                gen_,
+                ver,
+                data,
+            } => {
+                let (swept, copied) = (self.touch(&key, out), Copied::hold(gen_, ver, &data));
+                if self.keeper().merge(from, swept, copied, out) {
+                    out.send(from, Msg::HoldAck { key, gen_, ver });
+                }
+            }
+            Msg::HoldAck { key, gen_, ver } => {
+                let key = self.touch(&key, out);
+                self.slots.hold_ack(&self.cx, from, key, gen_, ver);
+            }
+            Msg::Done { heard, clean } => {
+                self.cx.barrier.done(from, heard, clean, out);
+                self.try_complete(out);
+            }
+            Msg::Forward {
+                key,
+                token,
+                request,
+            } => {
+                // No hint: if we do not own the key, we ask its home. Hints must not send requests in circles.
+                self.accept(key, Origin::Peer(from.clone(), token), request, None, out);
+            }
+            Msg::Reply { token, answer } => self.reply(from, token, answer, out),
+            Msg::Locate { key, token } => {
+                let key = self.touch(&key, out);
+                self.locator().tell(leased, from, token, key, out);
+            }
+            Msg::Located { token, found } => self.locator().found(token, found, out),
+            Msg::Inquire { key } => {
+                let swept = self.touch(&key, out);
+                let report = inquiry::report_of(&self.cx, self.slots.get(swept));
+                out.send(from, Msg::Report { key, report });
+            }
+            Msg::Report { key, report } => {
+                let key = self.touch(&key, out);
+                self.router().reported(from, key, report, out);
+            }
+            // It is for one view, and this is another one: the owner sends the copy again.
+            Msg::Patch(patch) => {
+                self.touch(&patch.key, out);
+            }
+            Msg::Changed { key } => {
+                self.touch(&key, out);
+                out.push(Effect::Changed(key));
+            }
+            Msg::ListKeys {
+                token,
+                kind,
+                from: hash,
+            } => {
+                if let Some(page) = self.lister().page(leased, kind, hash) {
+                    out.send(from, Msg::Keys { token, page });
+                }
+            }
+            Msg::Keys { token, page } => self.lister().listed(from.clone(), token, page, out),
+            Msg::Erase { key, gen_, ver } => {
+                let key = self.touch(&key, out);
+                self.slots.erase(key, gen_, ver);
+            }
+            // The checks refuse it.
+            Msg::NotKnown(_) => {}
+        }
+    }
+
+    /// Takes the answer to a request that we forwarded, and passes it on to the client.
+    fn reply(&mut self, from: &NodeId, token: u64, answer: Answer, out: &mut dyn Effects) {
+        let forwards = &mut self.forwards;
+        let Some(forwarded) = forwards.take_answered(&self.cx, from, token, &answer, out) else {
+            return;
+        };
+        if let Answer::Elsewhere(_) = answer {
+            // The answer names this node.
+            return self.trials().take_back(token, forwarded.outbound, out);
+        }
+        self.books.finish(forwarded.outbound.pending, answer, out);
+        self.trials().end_trial(token, out);
+    }
+}

@@ -1,0 +1,276 @@
+//! Passes each input to its rule.
+
+use super::Engine;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::books::{Origin, Pending};
+use crate::protocol::engine::effect::Effects;
+use crate::protocol::engine::messages::{Answer, Input, Ran, Request};
+use crate::protocol::engine::slots::{Slot, Swept};
+use crate::protocol::engine::timers::{self, Due};
+use crate::protocol::engine::{owner, server, suspects};
+use crate::protocol::types::{Epoch, Key, NodeId};
+
+/// How many ticks a message may stay unanswered before it is sent again.
+const RESEND_AFTER: u64 = 2;
+
+impl Engine {
+    /// Takes one step. `leased`: whether this node may answer clients right now, as a member of the view that this part
+    /// has installed.
+    pub fn handle(&mut self, leased: bool, input: Input, out: &mut dyn Effects) {
+        match input {
+            Input::Request {
+                token,
+                key,
+                request,
+                hint,
+            } => return self.ask(token, key, request, hint, out),
+            Input::Served {
+                token,
+                key,
+                gen_,
+                request,
+                ran,
+            } => return self.served(leased, (&key, gen_), (token, request), ran, out),
+            Input::Ran { key, gen_, ran } => return self.ran(leased, (&key, gen_), ran, out),
+            Input::Message { from, epoch, msg } => self.message(leased, &from, epoch, msg, out),
+            Input::List { token, kind, from } => self.lister().list(leased, token, kind, from, out),
+            Input::Locate { token, key } => {
+                let key = self.touch(&key, out);
+                self.locator().locate(leased, token, &key, out);
+            }
+            Input::Cancel { key, token } => {
+                let key = self.touch(&key, out);
+                self.cancel(key, token);
+            }
+            Input::Exited { key, gen_, again } => {
+                let key = self.touch(&key, out);
+                if let Some(mut own) = self.slots.owned_in(key, gen_) {
+                    server::exited(&mut own, again, self.cx.planted, out);
+                }
+            }
+            Input::Restart { key, gen_ } => {
+                let key = self.touch(&key, out);
+                if let Some(mut own) = self.slots.owned_in(key, gen_) {
+                    server::restart(&mut own, self.cx.planted, out);
+                }
+            }
+            Input::Rest { key, gen_ } => {
+                let key = self.touch(&key, out);
+                self.rests
+                    .rest(&self.cx, &mut self.slots, &self.leave, key, gen_, out);
+            }
+            Input::Install(view) => self.install(leased, view, out),
+            Input::Calm(epoch) => self.trials().calm(epoch, out),
+            Input::Heal => self.slots.heal(&self.cx, out),
+            Input::Tick => {
+                self.cx.tick += 1;
+                self.slots.drop_blanks_alone(&self.cx);
+                self.resend(leased, RESEND_AFTER, out);
+            }
+            Input::Linked => {
+                self.forwards.linked();
+                self.resend(leased, 0, out);
+            }
+            Input::Leased => self.revisit_lagging(leased, None, out),
+            Input::Quiesce => self.leave.quiesce(),
+            Input::Refuse => self.refuse(out),
+        }
+        self.follow_up(out);
+    }
+
+    /// Takes the step of an [`Input::Request`]. This input and the ones below are frequent, so that callers pass their fields
+    /// directly and need not build an [`Input`].
+    pub fn ask(
+        &mut self,
+        token: u64,
+        key: Key,
+        request: Request,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        self.admit(key, token, request, hint, out);
+        self.follow_up(out);
+    }
+
+    /// As [`ask`](Self::ask), for a request of a server that lives here: also when this node is about to leave.
+    pub fn ask_inside(
+        &mut self,
+        token: u64,
+        key: Key,
+        request: Request,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        self.accept(key, Origin::Local(token), request, hint, out);
+        self.follow_up(out);
+    }
+
+    /// Takes in a call that lost nodes may have died with. The driver makes it, as for any timer.
+    pub fn ask_suspect(
+        &mut self,
+        token: u64,
+        Due { key, dead }: Due,
+        request: Request,
+        out: &mut dyn Effects,
+    ) {
+        self.trials().accept(token, key, dead, request, out);
+        self.follow_up(out);
+    }
+
+    /// Takes the step of an [`Input::Served`]. `gen_` is the generation of the server, `ran` the outcome of the request.
+    pub fn served(
+        &mut self,
+        leased: bool,
+        (key, gen_): (&Key, Epoch),
+        (token, request): (u64, Request),
+        ran: Ran,
+        out: &mut dyn Effects,
+    ) {
+        let key = self.touch(key, out);
+        match self.owner(key, gen_) {
+            Some(mut owner) => owner.served(leased, token, request, ran, out),
+            // No node has the state after this request, so we handle the request as a new one.
+            None => self.admit(key.to_key(), token, request, None, out),
+        }
+        self.follow_up(out);
+    }
+
+    /// Takes the step of an [`Input::Ran`]. `gen_` is the generation of the server.
+    pub fn ran(
+        &mut self,
+        leased: bool,
+        (key, gen_): (&Key, Epoch),
+        ran: Ran,
+        out: &mut dyn Effects,
+    ) {
+        let key = self.touch(key, out);
+        if let Some(mut owner) = self.owner(key, gen_) {
+            owner.ran(leased, ran, out);
+        }
+        self.follow_up(out);
+    }
+
+    /// A server has answered a request before its turn, which it had not begun to handle, and changed nothing.
+    pub fn answered_early(
+        &mut self,
+        (key, gen_): (&Key, Epoch),
+        request: &Request,
+        reply: Blob,
+        out: &mut dyn Effects,
+    ) {
+        let key = self.touch(key, out);
+        if let Some(mut owner) = self.owner(key, gen_) {
+            owner.answer_early(request, reply, out);
+        }
+        self.follow_up(out);
+    }
+
+    /// Replaces the state of a server by one that has the same version, and remembers more requests. They changed nothing, so
+    /// the keepers need not know them yet. Returns false, and changes nothing, if the server has another version.
+    pub fn remember(&mut self, (key, gen_): (&Key, Epoch), ver: u64, data: Blob) -> bool {
+        self.slots.remember(key, gen_, ver, data)
+    }
+
+    /// The servers whose time has come, and whose home this node is. `now` is in milliseconds since 1970.
+    pub fn due_timers(&mut self, now: u64) -> Vec<Due> {
+        timers::due(&self.cx, &mut self.slots, &mut self.suspects, now)
+    }
+
+    /// Notes that the connection to a peer has ended: until a peer is connected, it gets no requests.
+    pub fn unlinked(&mut self, peer: &NodeId) {
+        self.forwards.unlinked(peer);
+    }
+
+    /// Notes, just before the install of a view, which nodes are not in it because they handed over and left.
+    pub fn note_leavers(&mut self, left: Vec<NodeId>) {
+        self.suspects.note_leavers(left);
+    }
+
+    /// Ends this part. Returns the tokens of all local requests, and whether each of them may have been carried out.
+    pub fn dissolve(self) -> Vec<(u64, bool)> {
+        let unstarted = |pending: &Pending| Some((pending.token()?, pending.request().again));
+        let started = |pending: &Pending| Some((pending.token()?, true));
+        let mut tokens = Vec::new();
+        for own in self.slots.unswept().values().filter_map(Slot::as_own) {
+            tokens.extend(own.running.iter().filter_map(unstarted));
+            tokens.extend(own.waiting.iter().filter_map(|it| started(it.pending())));
+        }
+        tokens.extend(self.wanted.requests().filter_map(unstarted));
+        tokens.extend(self.forwards.requests().filter_map(started));
+        tokens.extend(self.suspects.requests().filter_map(started));
+        let asked = [self.questions.tokens(), self.censuses.tokens()].concat();
+        tokens.extend(asked.into_iter().map(|token| (token, false)));
+        tokens
+    }
+
+    /// Takes in a request of a client of this node, unless the node is about to leave.
+    fn admit(
+        &mut self,
+        key: Key,
+        token: u64,
+        request: Request,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        if self.leave.is_quiescing() {
+            self.touch(&key, out);
+            return out.answer(token, Answer::Leaving);
+        }
+        self.accept(key, Origin::Local(token), request, hint, out);
+    }
+
+    /// Drops the request or the question of a client that gave up, unless a server of this node has it.
+    fn cancel(&mut self, key: Swept<'_>, token: u64) {
+        self.locator().close(token);
+        let pending = self
+            .forwards
+            .withdraw(token)
+            .or_else(|| self.suspects.withdraw(token))
+            .or_else(|| self.wanted.withdraw(&key, token))
+            .or_else(|| server::withdraw(&mut self.slots.owned(key)?, token));
+        if let Some(pending) = pending {
+            self.books.discard(pending);
+        }
+    }
+
+    /// Rejects all requests that have not started, since this node does not serve. Those of peers are dropped without an
+    /// answer: the peers send them again.
+    fn refuse(&mut self, out: &mut dyn Effects) {
+        self.trials().refuse(out);
+        self.router().drop_requests_of_peers();
+        for key in self.wanted.keys() {
+            for pending in self.wanted.take(&key) {
+                let last_word = suspects::last_word(&self.cx, &self.slots, &key, pending.request());
+                let answer = last_word.unwrap_or(Answer::NotServing);
+                self.books.finish(pending, answer, out);
+            }
+        }
+        self.locator().refuse(out);
+        self.censuses.refuse(out);
+    }
+
+    /// Has each rule send again what has not been acknowledged or answered for `age` ticks.
+    fn resend(&mut self, leased: bool, age: u64, out: &mut dyn Effects) {
+        if let Some(put_by) = self.cx.tick.checked_sub(age) {
+            self.revisit_lagging(leased, Some(put_by), out);
+        }
+        if age == 0 {
+            self.slots.reopen_copies();
+            self.inquiries.ask_again(&self.cx.layout, out);
+        } else {
+            self.slots.resend_copies(&self.cx, age, out);
+        }
+        self.slots.heal(&self.cx, out);
+        self.router().claim_again(age, out);
+        self.forwards.resend(self.cx.tick, age, out);
+        self.trials().try_next(out);
+        self.locator().ask_again(leased, out);
+        self.lister().ask_again(leased, out);
+        self.cx.barrier.resend(&self.cx.layout, out);
+    }
+
+    fn revisit_lagging(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
+        let (slots, books) = (&mut self.slots, &mut self.books);
+        owner::revisit_lagging(&self.cx, slots, books, leased, put_by, out);
+    }
+}

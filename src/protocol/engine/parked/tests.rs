@@ -1,0 +1,51 @@
+//! Tests the messages that wait for their view.
+
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Effect, Input, Msg};
+use crate::protocol::types::{ClusterId, Epoch};
+use crate::protocol::view::View;
+
+#[test]
+fn a_message_of_a_later_epoch_waits_for_its_view() {
+    let mut part = Fixture::of("b@h");
+    let msg = Msg::Put {
+        key: part.key.clone(),
+        gen_: Epoch(2),
+        ver: 1,
+        data: data("1"),
+    };
+    let effects = part.step(Input::Message {
+        from: id("a@h"),
+        epoch: Epoch(2),
+        msg,
+    });
+    assert_eq!(effects, [Effect::WantView(id("a@h"))]);
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    assert!(sent_to("a@h", &effects).contains(&&Msg::PutAck {
+        key: part.key.clone(),
+        gen_: Epoch(2),
+        ver: 1
+    }));
+}
+
+#[test]
+fn what_waits_for_a_view_of_another_line_is_void() {
+    let mut part = Fixture::of("b@h");
+    let msg = Msg::Put {
+        key: part.key.clone(),
+        gen_: Epoch(2),
+        ver: 1,
+        data: data("1"),
+    };
+    part.step(Input::Message {
+        from: id("a@h"),
+        epoch: Epoch(2),
+        msg,
+    });
+    let forced = View {
+        cluster: ClusterId(2),
+        ..view(2, &["a@h", "b@h", "c@h"])
+    };
+    part.step(Input::Install(forced));
+    assert_eq!(part.engine.record(&part.key), None);
+}

@@ -1,0 +1,233 @@
+//! Brings a request to the owner of its key. If this node does not know the owner, the request waits, and the node claims the key.
+//!
+//! ```text
+//!   request ──▶ a hint, or our own directory, names the owner ──────────────▶ forwarded
+//!          └──▶ waits ── Claim ──▶ home ──┬── OwnerIs ──────────────────────▶ forwarded
+//!                                         ├── Grant: this node is the owner ─▶ to the server
+//!                                         └── Full ─────────────────────────▶ refused
+//! ```
+//!
+//! Rule: **Claim** (directory).
+//!
+//! The state of the rule is the [`Wanted`] requests. [`Router`] moves them to a server or to the forwards, or ends them in the books.
+//! If this node is the home, the router calls the directory in place of a message.
+
+use super::books::{Books, Pending};
+use super::context::Context;
+use super::directory::{Directory, Verdict, owner_for};
+use super::effect::Effects;
+use super::forwards::Forwards;
+use super::inquiry::{Finding, Inquiries};
+use super::keeper::Keeper;
+use super::leave::Leave;
+use super::messages::{Answer, Msg, Report};
+use super::rest::Rests;
+use super::slots::{Slots, Swept};
+use super::wanted::Wanted;
+use super::{owner, server};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Epoch, Key, NodeId};
+
+/// The wanted requests, with all that they may touch on their way.
+pub(super) struct Router<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) wanted: &'a mut Wanted,
+    pub(super) forwards: &'a mut Forwards,
+    pub(super) books: &'a mut Books,
+    pub(super) slots: &'a mut Slots,
+    pub(super) inquiries: &'a mut Inquiries,
+    pub(super) rests: &'a Rests,
+    pub(super) leave: &'a Leave,
+}
+
+impl Router<'_> {
+    /// The node that a request can go to at once, without a claim.
+    pub(super) fn known_owner(
+        &mut self,
+        key: Swept<'_>,
+        pending: &Pending,
+        hint: Option<NodeId>,
+    ) -> Option<NodeId> {
+        let layout = &self.cx.layout;
+        if !self.may_go(&key, pending) || !layout.serves() {
+            return None;
+        }
+        let hint = hint.filter(|owner| owner != layout.me() && layout.can_serve(owner));
+        hint.or_else(|| self.directory().other_owner(key))
+    }
+
+    /// Sends a request to its owner: see [`Forwards::pass_on`].
+    pub(super) fn pass_on(
+        &mut self,
+        key: Key,
+        to: NodeId,
+        pending: Pending,
+        out: &mut dyn Effects,
+    ) {
+        self.forwards
+            .pass_on(self.cx, self.books, key, to, pending, out);
+    }
+
+    /// Lets a request wait until we know the owner, or are the owner.
+    pub(super) fn wait(&mut self, key: Swept<'_>, pending: Pending, out: &mut dyn Effects) {
+        let may_go = self.may_go(&key, &pending);
+        self.wanted.push(&key, pending, self.rests.count());
+        if may_go {
+            self.claim(key, out);
+        }
+    }
+
+    /// Takes a request of a client of this node back in. `hint`: the node that was to handle it.
+    pub(super) fn retry(
+        &mut self,
+        key: &Key,
+        pending: Pending,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        let key = self.slots.touch(self.cx, key, out);
+        if let Some(mut own) = self.slots.owned(key) {
+            return server::run(&mut own, pending, self.cx.planted, out);
+        }
+        match self.known_owner(key, &pending, hint) {
+            Some(owner) => self.pass_on(key.to_key(), owner, pending, out),
+            None => self.wait(key, pending, out),
+        }
+    }
+
+    /// Claims the wanted keys again whose last claim is at least `age` ticks old.
+    pub(super) fn claim_again(&mut self, age: u64, out: &mut dyn Effects) {
+        for key in self.wanted.due(self.cx.tick, age) {
+            let key = self.slots.touch(self.cx, &key, out);
+            self.claim(key, out);
+        }
+    }
+
+    /// Drops the waiting requests of peers, which forward them again under a new view.
+    pub(super) fn drop_requests_of_peers(&mut self) {
+        for key in self.wanted.keys() {
+            let discard = |pending| self.books.discard(pending);
+            self.wanted.take_if(&key, Pending::is_of_peer, discard);
+        }
+    }
+
+    /// Forwards the waiting requests to `owner`, which the home has named.
+    pub(super) fn owner_is(&mut self, key: Swept<'_>, owner: &NodeId, out: &mut dyn Effects) {
+        let layout = &self.cx.layout;
+        if !self.slots.is_owned(key) && owner != layout.me() && layout.is_active(owner) {
+            self.forward(&key, owner, out);
+        }
+    }
+
+    /// Takes the grant of the home, which makes this node the owner.
+    pub(super) fn granted(
+        &mut self,
+        key: Swept<'_>,
+        gen_: Epoch,
+        ver: u64,
+        data: Blob,
+        rests: u64,
+        out: &mut dyn Effects,
+    ) {
+        let (cx, me) = (self.cx, self.cx.layout.me());
+        let timely = (gen_ == cx.layout.epoch() || cx.planted.has(Defect::LateGrant))
+            && self.rests.allow_grant(cx, self.wanted, &key, rests);
+        let hosts = owner_for(cx, &key, me) == Some(me);
+        if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
+            self.own(key, gen_, ver, data, out);
+        }
+    }
+
+    /// Rejects the requests that wait for `key`, since nobody can own it.
+    pub(super) fn turn_away(&mut self, key: &Key, why: &Answer, out: &mut dyn Effects) {
+        for pending in self.wanted.take(key) {
+            self.books.finish(pending, why.clone(), out);
+        }
+    }
+
+    /// Passes the report of a member to the inquiry. If the inquiry has a result, the claims of peers go first, then our requests.
+    pub(super) fn reported(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        report: Report,
+        out: &mut dyn Effects,
+    ) {
+        let mut keeper = Keeper {
+            cx: self.cx,
+            slots: self.slots,
+        };
+        match self.inquiries.report(&mut keeper, from, key, report, out) {
+            Some(Finding::Owner) => self.owner_is(key, from, out),
+            Some(Finding::Authority(claims)) => {
+                self.directory().answer(key, claims, out);
+                self.claim(key, out);
+                self.inquiries.end(&key);
+            }
+            None => {}
+        }
+    }
+
+    /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
+    fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
+        let (cx, layout) = (self.cx, &self.cx.layout);
+        // A leaving node may own the key and still have requests of peers that wait for it. It must not claim the key: the home
+        // may not know its owner yet, and would grant the key again, with a later generation than that of the owner's copies.
+        if !layout.serves() || self.slots.is_owned(key) {
+            return;
+        }
+        let Some(rests) = self.wanted.note_claim(&key, cx.tick) else {
+            return;
+        };
+        let Some(host) = owner_for(cx, &key, layout.me()) else {
+            return self.turn_away(&key, &Answer::NotHosted, out);
+        };
+        let Some(home) = layout.placement().home(&key) else {
+            return;
+        };
+        if home != layout.me() {
+            let key = key.to_key();
+            return out.send(home, Msg::Claim { key, rests });
+        }
+        match self.directory().claim_here(key, host, out) {
+            Verdict::Wait => {}
+            Verdict::OwnerIs(owner) => self.forward(&key, &owner, out),
+            Verdict::Full => self.turn_away(&key, &Answer::Full, out),
+            Verdict::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
+        }
+    }
+
+    /// Makes this node the owner of `key`, and passes the requests that waited for that to the server.
+    fn own(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64, data: Blob, out: &mut dyn Effects) {
+        owner::take_key(self.cx, self.slots, key, gen_, ver, data, out);
+        if let Some(mut own) = self.slots.owned(key) {
+            let may_run = |pending: &Pending| !self.leave.defers(pending);
+            let run = |pending| server::run(&mut own, pending, self.cx.planted, out);
+            self.wanted.take_if(&key, may_run, run);
+        }
+    }
+
+    /// Sends the waiting requests of a key to the node that owns it.
+    fn forward(&mut self, key: &Key, owner: &NodeId, out: &mut dyn Effects) {
+        for pending in self.wanted.take(key) {
+            self.pass_on(key.clone(), owner.clone(), pending, out);
+        }
+    }
+
+    /// Whether nothing holds a request back. It must not overtake those that wait.
+    fn may_go(&self, key: &Key, pending: &Pending) -> bool {
+        self.wanted.count(key) == 0 && !self.leave.defers(pending)
+    }
+
+    fn directory(&mut self) -> Directory<'_> {
+        Directory {
+            cx: self.cx,
+            slots: self.slots,
+            inquiries: self.inquiries,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,136 @@
+//! Tests how a request finds the owner of its key.
+
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Input, Msg};
+use crate::protocol::types::Epoch;
+
+#[test]
+fn a_node_that_is_not_the_home_claims() {
+    let mut part = Fixture::of("c@h");
+    let effects = part.ask(1, request(1));
+    assert_eq!(
+        sent_to("a@h", &effects),
+        [&Msg::Claim {
+            key: part.key.clone(),
+            rests: 0,
+        }]
+    );
+}
+
+#[test]
+fn a_second_grant_changes_nothing() {
+    let mut part = Fixture::of("c@h");
+    let grant = Msg::Grant {
+        key: part.key.clone(),
+        gen_: Epoch(1),
+        ver: 0,
+        data: Blob::EMPTY,
+        rests: 0,
+    };
+    part.ask(1, request(1));
+    part.hear("a@h", grant.clone());
+    part.ran("one", Some("1"));
+    assert_eq!(part.hear("a@h", grant), []);
+    assert_eq!(
+        part.engine.owned_state(&part.key),
+        Some((Epoch(1), 1, &data("1")))
+    );
+}
+
+#[test]
+fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
+    let mut part = Fixture::of("c@h");
+    part.ask(1, request(1));
+    part.step(Input::Cancel {
+        key: part.key.clone(),
+        token: 1,
+    });
+    let key = part.key.clone();
+    let effects = part.hear(
+        "a@h",
+        Msg::Grant {
+            key,
+            gen_: Epoch(1),
+            ver: 0,
+            data: Blob::EMPTY,
+            rests: 0,
+        },
+    );
+    assert_eq!(runs(&effects), 0);
+    assert_eq!(part.engine.dissolve(), []);
+}
+
+#[test]
+fn a_hint_saves_the_question_to_the_home() {
+    let mut part = Fixture::of("c@h");
+    let effects = part.ask_with(Some("b@h"), 1, request(1));
+    assert_eq!(sent_to("a@h", &effects), [] as [&Msg; 0]);
+    assert!(matches!(
+        sent_to("b@h", &effects)[..],
+        [Msg::Forward { .. }]
+    ));
+    // A hint that names this node itself, or a node that is no member, is ignored.
+    for (token, hint) in [(2, "c@h"), (3, "d@h")] {
+        let mut part = Fixture::of("c@h");
+        let effects = part.ask_with(Some(hint), token, request(token.into()));
+        assert!(
+            matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]),
+            "{hint}"
+        );
+    }
+}
+
+#[test]
+fn who_gets_a_request_by_a_wrong_hint_asks_the_home() {
+    let mut part = Fixture::of("b@h");
+    let forward = part.forward(1, request(1));
+    let effects = part.hear("c@h", forward);
+    assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+}
+
+#[test]
+fn what_peers_forwarded_under_the_last_view_is_dropped() {
+    let mut part = Fixture::of("c@h");
+    let forward = part.forward(5, request(5));
+    let effects = part.hear("b@h", forward);
+    assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
+    assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
+    part.engine.audit().expect("the books are right");
+}
+
+#[test]
+fn a_request_does_not_overtake_those_that_wait() {
+    let mut part = Fixture::of("c@h");
+    part.ask(1, request(1));
+    assert_eq!(part.ask_with(Some("b@h"), 2, request(2)), []);
+}
+
+#[test]
+fn after_a_client_gave_up_the_next_one_claims_at_once() {
+    let mut part = Fixture::of("c@h");
+    part.ask(1, request(1));
+    let key = part.key.clone();
+    part.step(Input::Cancel { key, token: 1 });
+    let effects = part.ask(2, request(2));
+    assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+}
+
+#[test]
+fn a_node_that_is_called_the_owner_by_mistake_sends_itself_nothing() {
+    let mut part = Fixture::of("c@h");
+    part.ask(1, request(1));
+    let (key, owner) = (part.key.clone(), id("c@h"));
+    assert_eq!(part.hear("a@h", Msg::OwnerIs { key, owner }), []);
+}
+
+#[test]
+fn who_waits_for_a_key_claims_it_at_once_under_a_new_view() {
+    let mut part = Fixture::of("c@h");
+    part.ask(1, request(1));
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
+    assert!(sent_to("a@h", &effects).into_iter().any(|msg| claims(&msg)));
+}

@@ -1,0 +1,78 @@
+//! An owner passes requests to its server in order, and keeps each of them until the server has handled it. If the server ends, its
+//! successor starts from the latest state, and gets the requests that are left.
+//!
+//! Rule: **Restart** (owner).
+//!
+//! The rule touches only the slot that it is given: whether the server is up, and the requests for the server.
+
+use super::books::Pending;
+use super::effect::{Effect, Effects};
+use super::slots::{Owned, Server};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::{Defect, Planted};
+
+/// Starts the server from the state that its keepers have or are being sent.
+pub(super) fn start(own: &mut Owned<'_>, out: &mut dyn Effects) {
+    own.set_server(Server::Up);
+    out.push(Effect::Start {
+        key: own.key().clone(),
+        gen_: own.gen_,
+        data: own.data.clone(),
+    });
+}
+
+/// Queues a request for the server, and starts the server if it is down.
+pub(super) fn run(own: &mut Owned<'_>, pending: Pending, planted: Planted, out: &mut dyn Effects) {
+    if own.server == Server::Down {
+        start(own, out);
+    }
+    if own.server == Server::Up {
+        pass(own, &pending, planted, out);
+    }
+    own.running_mut().push_back(pending);
+}
+
+/// Notes that the server ended. With `again`, its supervisor restarts it later.
+pub(super) fn exited(own: &mut Owned<'_>, again: bool, planted: Planted, out: &mut dyn Effects) {
+    if again {
+        return own.set_server(Server::Restarting);
+    }
+    own.set_server(Server::Down);
+    if !own.running.is_empty() {
+        restart(own, planted, out);
+    }
+}
+
+/// Starts the successor of a server that has ended, and passes it the requests that were not handled.
+pub(super) fn restart(own: &mut Owned<'_>, planted: Planted, out: &mut dyn Effects) {
+    if own.server == Server::Up {
+        return;
+    }
+    start(own, out);
+    for pending in own.running.iter() {
+        pass(own, pending, planted, out);
+    }
+}
+
+/// Takes out the request of a client that gave up, unless the server is up and may work on it.
+pub(super) fn withdraw(own: &mut Owned<'_>, token: u64) -> Option<Pending> {
+    if own.server == Server::Up {
+        return None;
+    }
+    let at = own.running.iter().position(|p| p.token() == Some(token))?;
+    own.running_mut().remove(at)
+}
+
+/// Passes a request to the server, with the id by which the server recognises a retry.
+fn pass(own: &Owned<'_>, pending: &Pending, planted: Planted, out: &mut dyn Effects) {
+    let mut request = pending.request().clone();
+    if planted.has(Defect::NoDedup) {
+        request.payload = Blob::from(request.call());
+        (request.id, request.once, request.again) = (None, false, false);
+    }
+    let (key, gen_) = (own.key().clone(), own.gen_);
+    out.push(Effect::Run { key, gen_, request });
+}
+
+#[cfg(test)]
+mod tests;

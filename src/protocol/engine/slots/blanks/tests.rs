@@ -1,0 +1,196 @@
+//! Tests when the record of a deleted server is dropped.
+
+use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Effect, Engine, Input, Msg, Ran};
+use crate::protocol::types::Epoch;
+
+/// The record of a deleted server: the reply to a request, and no state.
+const BLANK: &str = "\0ring";
+
+/// A part that keeps the record of a deleted server, and has installed the next view.
+fn keeper_of_a_deleted_server() -> Fixture {
+    let mut part = Fixture::of("b@h");
+    part.hear("a@h", part.hold(1, 7, BLANK));
+    install_next(&mut part);
+    part
+}
+
+/// Installs the next view, with the same members. Then a acknowledges the copy.
+fn install_next(part: &mut Fixture) -> Vec<Effect> {
+    let next = part.engine.epoch().0 + 1;
+    let effects = part.step(Input::Install(view(next, &["a@h", "b@h", "c@h"])));
+    let key = part.key.clone();
+    let (gen_, ver) = (Epoch(1), 7);
+    let acked = part.hear("a@h", Msg::HoldAck { key, gen_, ver });
+    effects.into_iter().chain(acked).collect()
+}
+
+fn done(clean: bool) -> Msg {
+    Msg::Done { heard: true, clean }
+}
+
+/// Whether the `Done` of this part says that it is clean.
+fn is_clean(effects: &[Effect]) -> bool {
+    let done = sent_to("a@h", effects)
+        .into_iter()
+        .find_map(|msg| match msg {
+            Msg::Done { clean, .. } => Some(*clean),
+            _ => None,
+        });
+    done.expect("it is done")
+}
+
+fn erased(effects: &[Effect]) -> bool {
+    let sent = sent_to("a@h", effects);
+    sent.iter().any(|msg| matches!(msg, Msg::Erase { .. }))
+}
+
+#[test]
+fn it_goes_when_two_barriers_in_a_row_were_complete() {
+    let mut part = keeper_of_a_deleted_server();
+    assert!(!erased(&part.done_by(&["a@h", "c@h"])), "one is not enough");
+    assert!(is_clean(&install_next(&mut part)));
+    assert!(!erased(&part.hear("a@h", done(true))));
+    assert!(erased(&part.hear("c@h", done(true))), "the others are told");
+    assert_eq!(part.engine.record(&part.key), None);
+}
+
+#[test]
+fn it_stays_while_a_member_may_have_an_older_copy_or_an_old_request() {
+    let mut part = keeper_of_a_deleted_server();
+    part.done_by(&["a@h", "c@h"]);
+    install_next(&mut part);
+    part.hear("a@h", done(false));
+    assert!(!erased(&part.hear("c@h", done(true))));
+    assert!(part.engine.record(&part.key).is_some());
+    // After two more views, the record is dropped.
+    install_next(&mut part);
+    part.done_by(&["a@h", "c@h"]);
+    install_next(&mut part);
+    assert!(erased(&part.done_by(&["a@h", "c@h"])));
+}
+
+#[test]
+fn it_stays_where_this_node_has_not_completed_the_barrier_before() {
+    let mut part = keeper_of_a_deleted_server();
+    assert!(!is_clean(&install_next(&mut part)));
+    assert!(!erased(&part.done_by(&["a@h", "c@h"])));
+}
+
+#[test]
+fn a_node_that_waits_for_an_answer_from_an_earlier_view_says_so() {
+    let mut part = keeper_of_a_deleted_server();
+    part.done_by(&["a@h", "c@h"]);
+    part.key = ranked(&["c@h", "a@h", "b@h"]);
+    part.ask(1, request(1));
+    let rest = part.key.clone();
+    part.key = ranked(&["a@h", "b@h", "c@h"]);
+    // A request that has no answer when the next view is installed counts as old in the view after that.
+    assert!(is_clean(&install_next(&mut part)));
+    part.done_by(&["a@h", "c@h"]);
+    let owner = id("c@h");
+    part.hear("c@h", Msg::OwnerIs { key: rest, owner });
+    install_next(&mut part);
+    part.done_by(&["a@h", "c@h"]);
+    assert!(!is_clean(&install_next(&mut part)));
+}
+
+#[test]
+fn only_the_version_that_is_meant_is_erased() {
+    let mut part = keeper_of_a_deleted_server();
+    let erase = |part: &Fixture, ver| Msg::Erase {
+        key: part.key.clone(),
+        gen_: Epoch(1),
+        ver,
+    };
+    part.hear("a@h", erase(&part, 6));
+    assert!(part.engine.record(&part.key).is_some());
+    part.hear("a@h", erase(&part, 7));
+    assert_eq!(part.engine.record(&part.key), None);
+    part.hear("a@h", part.hold(1, 7, "\x01state"));
+    part.hear("a@h", erase(&part, 7));
+    assert!(part.engine.record(&part.key).is_some(), "it has a state");
+}
+
+/// Installs the next view, which all members complete.
+fn complete_next(part: &mut Fixture) -> Vec<Effect> {
+    install_next(part);
+    part.done_by(&["a@h", "c@h"])
+}
+
+fn wait(part: &mut Fixture, ticks: u64) -> bool {
+    (0..ticks).fold(false, |wanted, _| {
+        part.step(Input::Tick);
+        wanted | part.engine.wants_view()
+    })
+}
+
+#[test]
+fn it_stays_as_long_as_clients_may_try_again_however_many_views_come() {
+    let dropped_after = |planted: Planted| {
+        let mut part = Fixture::of("b@h");
+        part.engine = part.engine.clone().with_blanks_for(10);
+        part.engine.plant(planted);
+        part.hear("a@h", part.hold(1, 7, BLANK));
+        (0..20).find(|_| {
+            wait(&mut part, 1);
+            erased(&complete_next(&mut part))
+        })
+    };
+    assert_eq!(dropped_after(Planted::NONE), Some(10));
+    assert_eq!(dropped_after(Defect::BlankForgotten.into()), Some(1));
+}
+
+#[test]
+fn a_part_with_blanks_wants_a_view_from_time_to_time() {
+    let mut part = Fixture::of("b@h");
+    part.engine = part.engine.clone().with_blanks_for(10);
+    complete_next(&mut part);
+    assert!(!wait(&mut part, 30), "there is none");
+    part.hear("a@h", part.hold(1, 7, BLANK));
+    complete_next(&mut part);
+    assert!(!wait(&mut part, 9));
+    assert!(wait(&mut part, 1));
+    assert!(erased(&complete_next(&mut part)));
+}
+
+#[test]
+fn a_node_that_serves_alone_drops_it_by_itself() {
+    let view = view(1, &["a@h"]);
+    let mut engine = Engine::new(id("a@h"), view, 0, PENDING_MAX, 0).with_blanks_for(10);
+    let (key, mut out) = (ranked(&["a@h"]), Vec::new());
+    engine.ask(1, key.clone(), request(1), None, &mut out);
+    let (gen_, ran) = (
+        Epoch(1),
+        Ran::Done {
+            reply: data("yes"),
+            data: Some(data(BLANK)),
+        },
+    );
+    engine.handle(
+        true,
+        Input::Ran {
+            key: key.clone(),
+            gen_,
+            ran,
+        },
+        &mut out,
+    );
+    engine.handle(
+        true,
+        Input::Rest {
+            key: key.clone(),
+            gen_,
+        },
+        &mut out,
+    );
+    assert!(engine.record(&key).is_some());
+    (0..19).for_each(|_| engine.handle(true, Input::Tick, &mut out));
+    assert!(engine.record(&key).is_some());
+    engine.handle(true, Input::Tick, &mut out);
+    assert_eq!(engine.record(&key), None);
+    // A client may know the versions of the deleted one.
+    engine.ask(2, key.clone(), request(2), None, &mut out);
+    assert_eq!(engine.owned_state(&key).map(|(_, ver, _)| ver), Some(2));
+}

@@ -1,0 +1,109 @@
+//! Tests what a new view does to one key.
+
+use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Effect, Input, Progress};
+use crate::protocol::types::Epoch;
+
+#[test]
+fn a_grant_that_was_never_confirmed_is_forgotten_without_authority() {
+    let names = ["d@h", "a@h", "b@h", "c@h"];
+    let key = ranked(&names);
+    let mut part = Fixture::in_view("a@h", view(1, &["a@h", "b@h", "c@h"]), key.clone());
+    part.claimed("b@h");
+    part.step(Input::Install(view(2, &names)));
+    assert_eq!(
+        part.engine.record(&key).map(|(.., owner, _)| owner),
+        Some(None)
+    );
+}
+
+#[test]
+fn a_keeper_that_stays_need_not_acknowledge_again() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    part.acked("b@h", 1);
+    let effects = part.step(Input::Install(view(2, &["a@h", "b@h"])));
+    assert_eq!(puts(&effects), Vec::<&str>::new());
+    assert!(has_progress(&effects, Progress::Sent));
+}
+
+#[test]
+fn a_leaver_keeps_its_last_version_as_a_record() {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    let effects = part.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
+    assert!(effects.contains(&Effect::Stop {
+        key: part.key.clone(),
+        gen_: Epoch(1)
+    }));
+    assert_eq!(
+        part.engine.record(&part.key),
+        Some((Epoch(1), 1, &data("1")[..], None, true))
+    );
+    let hold = part.hold(1, 1, "1");
+    assert_eq!(part.copies_to("b@h", &effects), std::slice::from_ref(&hold));
+    assert_eq!(part.copies_to("c@h", &effects), [hold]);
+    assert_eq!(answers(&effects), []);
+}
+
+#[test]
+fn who_leaves_sends_only_what_no_keeper_that_stays_has() {
+    for (acked, stays, copies) in [(1, "b@h", 0), (0, "b@h", 2), (1, "c@h", 1)] {
+        let names = ["a@h", "b@h", "c@h"];
+        let mut part = Fixture::owner_of_an_unacked_version();
+        part.acked("b@h", acked);
+        let left = names
+            .into_iter()
+            .filter(|name| stays == "b@h" || *name != "b@h");
+        let left: Vec<&str> = left.collect();
+        let effects = part.step(Input::Install(leaving(2, &left, &["a@h"])));
+        let sent = ["b@h", "c@h"].map(|to| part.copies_to(to, &effects).len());
+        assert_eq!(
+            sent.iter().sum::<usize>(),
+            copies,
+            "acknowledged: {acked}, {left:?}"
+        );
+        assert_eq!(part.engine.done_sent(), copies == 0);
+    }
+}
+
+#[test]
+fn a_record_without_an_owner_is_passed_on_though_its_ranking_is_the_same() {
+    let names = ["a@h", "b@h", "c@h", "d@h"];
+    let mut part = Fixture::in_view("b@h", view(1, &names[..3]), ranked(&names));
+    let hold = part.hold(1, 1, "1");
+    part.hear("a@h", hold);
+    let effects = part.step(Input::Install(view(2, &names)));
+    assert_eq!(part.copies_to("a@h", &effects).len(), 1);
+    assert!(!part.engine.done_sent());
+}
+
+#[test]
+fn a_joiner_gets_the_copies_of_which_it_is_the_keeper_now() {
+    let names = ["a@h", "d@h", "b@h", "c@h"];
+    let before = ["a@h", "b@h", "c@h"];
+    let mut part = Fixture::in_view("a@h", view(1, &before), ranked(&names));
+    part.ask(1, request(1));
+    part.ran("one", Some("1"));
+    part.acked("b@h", 1);
+    let effects = part.step(Input::Install(view(2, &names)));
+    assert_eq!(part.copies_to("d@h", &effects).len(), 1);
+    assert!(!part.engine.done_sent());
+}
+
+#[test]
+fn a_server_at_rest_is_sent_again_only_if_the_members_are_others() {
+    let copies = |members: &[&str], planted: Planted| {
+        let mut part = Fixture::of("b@h");
+        part.engine.plant(planted);
+        part.hear("a@h", part.hold(1, 7, "\x01state"));
+        let effects = part.step(Input::Install(view(2, members)));
+        part.copies_to("a@h", &effects).len()
+    };
+    let (same, more) = (
+        &["a@h", "b@h", "c@h"][..],
+        &["a@h", "b@h", "c@h", "d@h"][..],
+    );
+    assert_eq!(copies(same, Planted::NONE), 0);
+    assert_eq!(copies(more, Planted::NONE), 1);
+    assert_eq!(copies(more, Defect::RestedKept.into()), 0);
+}

@@ -1,0 +1,309 @@
+//! The table of slots, with all that is derived from it: the number of keys that lack copies, the keys that lag, and the timers.
+//!
+//! A stored slot changes only through a method of [`Inventory`], [`Owned`] or [`Kept`], and each of these methods updates what is
+//! derived. So no rule counts anything.
+
+use std::ops::Deref;
+
+use super::slot::{Acks, Own, Rec, Server, Slot, Stamp, State};
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::books::{Handled, Pending};
+use crate::protocol::engine::effect::Effects;
+use crate::protocol::engine::store::lagging::Lagging;
+use crate::protocol::engine::store::queue::Queue;
+use crate::protocol::engine::store::table::Table;
+use crate::protocol::engine::store::timers::Timers;
+use crate::protocol::types::{Key, KeyRef, NodeId};
+
+/// The slots, and what is derived from them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Inventory {
+    table: Table<Slot>,
+    derived: Derived,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Derived {
+    /// The number of the latest install.
+    stamp: Stamp,
+    /// How many slots with this stamp lack copies.
+    unsettled: usize,
+    /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. A key that only
+    /// the sync of this epoch waits for is in `healing` alone.
+    lagging: Lagging,
+    timers: Timers,
+}
+
+impl Derived {
+    /// Notes whether a slot with this stamp lacked copies before a change, and whether it does now.
+    fn recount(&mut self, stamp: Stamp, was_unsettled: bool, is_unsettled: bool) {
+        if stamp == self.stamp {
+            self.unsettled += usize::from(is_unsettled);
+            self.unsettled -= usize::from(was_unsettled);
+        }
+    }
+
+    /// Stamps and counts a slot that fits the installed view.
+    fn enter(&mut self, slot: &mut Slot) {
+        slot.set_stamp(self.stamp);
+        self.recount(self.stamp, false, slot.is_unsettled());
+    }
+
+    fn leave(&mut self, slot: &Slot) {
+        self.recount(slot.stamp(), slot.is_unsettled(), false);
+    }
+}
+
+impl Inventory {
+    pub(super) fn table(&self) -> &Table<Slot> {
+        &self.table
+    }
+
+    /// The number of the latest install.
+    pub(super) fn stamp(&self) -> Stamp {
+        self.derived.stamp
+    }
+
+    /// Notes an install: no slot has been adapted to its view yet.
+    pub(super) fn next_stamp(&mut self) {
+        self.derived.stamp = self.derived.stamp.wrapping_add(1);
+        self.derived.unsettled = 0;
+    }
+
+    /// How many keys are known to lack copies in this view.
+    pub(super) fn unsettled(&self) -> usize {
+        self.derived.unsettled
+    }
+
+    pub(super) fn lagging(&self) -> &Lagging {
+        &self.derived.lagging
+    }
+
+    /// See [`Lagging::take`].
+    pub(super) fn take_lagging(&mut self, by: u64) -> Vec<Key> {
+        self.derived.lagging.take(by)
+    }
+
+    pub(super) fn timers(&mut self) -> &mut Timers {
+        &mut self.derived.timers
+    }
+
+    /// Stores a slot that fits the installed view. Returns the one that was there before.
+    pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
+        self.derived.timers.note(|| key.clone(), slot.data());
+        self.derived.enter(&mut slot);
+        let before = self.table.insert(key.clone(), slot)?;
+        self.derived.leave(&before);
+        Some(before)
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
+        let slot = self.table.remove(key)?;
+        if !self.derived.timers.is_empty() {
+            self.derived.timers.set(key, None);
+        }
+        self.derived.leave(&slot);
+        Some(slot)
+    }
+
+    /// Has `adapt` change the slot in this place, once after each install. Returns None if that was done before.
+    pub(super) fn adapt_once<T>(
+        &mut self,
+        place: usize,
+        adapt: impl FnOnce(&Key, &mut Slot) -> T,
+    ) -> Option<T> {
+        self.table.change(place, |key, slot| {
+            (slot.stamp() != self.derived.stamp).then(|| {
+                let adapted = adapt(key, slot);
+                self.derived.enter(slot);
+                adapted
+            })
+        })?
+    }
+
+    /// The slot of `key`, if this node owns the key.
+    pub(super) fn owned<'a>(&'a mut self, key: &'a Key) -> Option<Owned<'a>> {
+        let derived = &mut self.derived;
+        match self.table.get_mut(key)? {
+            Slot::Own(own) => Some(Owned { key, own, derived }),
+            Slot::Rec(_) => None,
+        }
+    }
+
+    /// The slot of `key`, for a keeper.
+    pub(super) fn stored<'a>(&'a mut self, key: KeyRef<'a>) -> Option<Stored<'a>> {
+        let derived = &mut self.derived;
+        Some(match self.table.find_mut(key)? {
+            Slot::Own(own) => Stored::Own(own),
+            Slot::Rec(rec) => Stored::Rec(Kept { key, rec, derived }),
+        })
+    }
+
+    /// Whether the number of unsettled keys is right.
+    pub(super) fn is_counted(&self) -> bool {
+        let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_unsettled();
+        self.unsettled() == self.table.values().filter(counts).count()
+    }
+
+    /// Wipes what no later step depends on, as long as `key` is the only key.
+    pub(super) fn forget_history(&mut self, key: &Key, tick: u64, has_swept: bool) {
+        self.derived.lagging = Lagging::default();
+        if has_swept {
+            self.derived.stamp = 0;
+            if let Some(slot) = self.table.get_mut(key) {
+                slot.set_stamp(0);
+            }
+        }
+        if let Some(mut owned) = self.owned(key) {
+            if !owned.unsettled {
+                owned.own.sync_ver = 0;
+            }
+            if std::mem::take(&mut owned.own.listed).lags {
+                owned.list_as_lagging(tick);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
+        self.derived.stamp = stamp;
+    }
+}
+
+/// The slot of an owned key, open for changes.
+pub(crate) struct Owned<'a> {
+    key: &'a Key,
+    own: &'a mut Own,
+    derived: &'a mut Derived,
+}
+
+impl Owned<'_> {
+    pub(crate) fn key(&self) -> &Key {
+        self.key
+    }
+
+    pub(crate) fn running_mut(&mut self) -> &mut Queue<Pending> {
+        &mut self.own.running
+    }
+
+    pub(crate) fn waiting_mut(&mut self) -> &mut Queue<Handled> {
+        &mut self.own.waiting
+    }
+
+    /// The requests that the server has not handled yet, then those whose replies wait.
+    pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
+        let handled = self.own.waiting.iter_mut().map(Handled::pending_mut);
+        self.own.running.iter_mut().chain(handled)
+    }
+
+    pub(crate) fn set_server(&mut self, server: Server) {
+        self.own.server = server;
+    }
+
+    /// Stores the next version of the state.
+    pub(crate) fn write(&mut self, data: Blob) {
+        self.derived.timers.note(|| self.key.clone(), &data);
+        self.own.ver += 1;
+        self.own.data = data;
+    }
+
+    /// Replaces the snapshot by one that only remembers more requests.
+    pub(super) fn remember(&mut self, data: Blob) {
+        self.own.data = data;
+    }
+
+    /// Sends the state to every keeper that lacks it, and lists the key until all keepers have it.
+    pub(crate) fn replicate(&mut self, tick: u64, out: &mut dyn Effects) {
+        self.send_puts(tick, out);
+        self.list_as_lagging(tick);
+    }
+
+    /// Sends the state to every keeper that lacks it.
+    pub(super) fn send_puts(&mut self, tick: u64, out: &mut dyn Effects) {
+        self.own.put_at = tick;
+        for (to, acked) in &self.keepers {
+            if *acked != Some(self.ver) {
+                out.copy(to, self.key, !self.waiting.is_empty());
+            }
+        }
+    }
+
+    /// Notes that `from` has this version. Returns false if `from` is no keeper.
+    pub(crate) fn note_ack(&mut self, from: &NodeId, ver: u64) -> bool {
+        let own = &mut *self.own;
+        let Some((_, acked)) = own.keepers.iter_mut().find(|(id, _)| id == from) else {
+            return false;
+        };
+        *acked = (*acked).max(Some(ver));
+        if own.unsettled && own.is_synced() {
+            own.unsettled = false;
+            self.derived.recount(own.stamp, true, false);
+        }
+        true
+    }
+
+    /// Lists the key, so that the owner looks at it again.
+    pub(crate) fn list_as_lagging(&mut self, tick: u64) {
+        let listed = &mut self.own.listed;
+        self.derived.lagging.add(tick, self.key, listed);
+    }
+
+    /// Takes the key off the list if no reply waits, and the keepers have the latest version.
+    pub(crate) fn unlist_if_settled(&mut self) {
+        if self.listed.lags && self.waiting.is_empty() && !self.lags() {
+            self.derived.lagging.leave(&mut self.own.listed);
+        }
+    }
+}
+
+impl Deref for Owned<'_> {
+    type Target = Own;
+
+    fn deref(&self) -> &Own {
+        self.own
+    }
+}
+
+/// A slot as a keeper finds it. A keeper changes only records.
+pub(crate) enum Stored<'a> {
+    Own(&'a Own),
+    Rec(Kept<'a>),
+}
+
+/// A record, open for changes.
+pub(crate) struct Kept<'a> {
+    key: KeyRef<'a>,
+    rec: &'a mut Rec,
+    derived: &'a mut Derived,
+}
+
+impl Kept<'_> {
+    /// Stores a later version from the confirmed owner of the record.
+    pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
+        self.rec.ver = ver;
+        if self.rec.data.len() == data.len() {
+            self.rec.data.copy_from_slice(data);
+        } else {
+            self.rec.data = State::from_slice(data);
+        }
+        self.derived.timers.note(|| self.key.to_key(), data);
+    }
+
+    /// Notes which nodes have acknowledged the record. None: all copies are in place.
+    pub(super) fn set_acks(&mut self, acks: Option<Acks>) {
+        let (stamp, before) = (self.stamp, self.acks.is_some());
+        self.derived.recount(stamp, before, acks.is_some());
+        self.rec.acks = acks;
+    }
+}
+
+impl Deref for Kept<'_> {
+    type Target = Rec;
+
+    fn deref(&self) -> &Rec {
+        self.rec
+    }
+}
+
+#[cfg(test)]
+mod tests;

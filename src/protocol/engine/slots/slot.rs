@@ -1,0 +1,264 @@
+//! A slot is what a part has of one key: the state of a server that lives here, or a copy. Rules read its fields. They change a
+//! stored slot only through `inventory`.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
+use crate::protocol::engine::books::{Handled, Pending};
+use crate::protocol::engine::context::Context;
+use crate::protocol::engine::store::lagging::Listed;
+use crate::protocol::engine::store::queue::Queue;
+use crate::protocol::engine::store::table::{Role, Tagged};
+use crate::protocol::snapshot::is_blank;
+use crate::protocol::types::{Epoch, NodeId};
+
+/// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
+pub(crate) type Acks = u16;
+
+/// The number of the install after which we last looked at a slot. The numbers wrap around.
+pub(crate) type Stamp = u16;
+
+/// The current keepers of a key, each with the highest version of this generation that it acknowledged; mostly there is one.
+type Keepers = SmallVec<[(NodeId, Option<u64>); 1]>;
+
+/// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, since the
+/// processor's cache has no room for all keys.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[repr(C)]
+pub(crate) struct Own {
+    pub(crate) gen_: Epoch,
+    pub(crate) ver: u64,
+    /// The tick of the last Put.
+    pub(crate) put_at: u64,
+    /// Where the key is in `lagging`.
+    pub(crate) listed: Listed,
+    /// Keepers must have this version before this node is done with the epoch's sync.
+    pub(super) sync_ver: u64,
+    /// Whether this epoch's sync waits for the key.
+    pub(super) unsettled: bool,
+    pub(crate) server: Server,
+    pub(super) stamp: Stamp,
+    pub(crate) keepers: Keepers,
+    pub(crate) data: Blob,
+    /// Requests that were handled. Their replies leave as soon as the keepers have the version.
+    pub(crate) waiting: Queue<Handled>,
+    /// Requests for the server, in order, that it has not handled yet.
+    pub(crate) running: Queue<Pending>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Server {
+    /// Started, as far as this part knows.
+    Up,
+    /// Ended; the supervisor will restart it.
+    Restarting,
+    /// Ended; the next request starts it.
+    Down,
+}
+
+/// The state in a record. A short state is in the record itself. There are millions of records, and a [`Blob`] would be larger.
+pub(crate) type State = SmallVec<[u8; 16]>;
+
+/// A copy of a key that another node owns, or that no node owns.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Rec {
+    pub(crate) gen_: Epoch,
+    pub(crate) ver: u64,
+    pub(crate) data: State,
+    /// All records of one owner share this id, since there are millions of records.
+    pub(crate) owner: Option<Arc<NodeId>>,
+    /// Whether the owner has confirmed by a Put that it owns the key. A grant alone does not confirm that.
+    pub(crate) confirmed: bool,
+    /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
+    pub(crate) acks: Option<Acks>,
+    pub(super) stamp: Stamp,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Slot {
+    Own(Box<Own>),
+    Rec(Rec),
+}
+
+impl Own {
+    /// A key whose server has just been started. `unsettled`: whether this epoch's sync waits for the key.
+    pub(crate) fn new(
+        gen_: Epoch,
+        ver: u64,
+        data: Blob,
+        keepers: Keepers,
+        unsettled: bool,
+    ) -> Self {
+        Self {
+            gen_,
+            ver,
+            put_at: 0,
+            listed: Listed::default(),
+            sync_ver: 0,
+            unsettled,
+            server: Server::Up,
+            stamp: 0,
+            keepers,
+            data,
+            waiting: Queue::default(),
+            running: Queue::default(),
+        }
+    }
+
+    pub(crate) fn keeper_ids(&self) -> impl Iterator<Item = &NodeId> {
+        self.keepers.iter().map(|(id, _)| id)
+    }
+
+    /// The lowest version that a keeper has acknowledged: none if a keeper has no copy yet, the latest if there is no keeper.
+    /// Without keepers, a node answers only if it has no backups at all.
+    pub(crate) fn acked(&self) -> Option<u64> {
+        if self.keepers.is_empty() {
+            return Some(self.ver);
+        }
+        // `None` sorts first, so that one keeper without a copy makes the minimum `None`.
+        self.keepers.iter().map(|(_, ver)| *ver).min().flatten()
+    }
+
+    /// Whether some keeper does not have the latest version.
+    pub(crate) fn lags(&self) -> bool {
+        self.acked() != Some(self.ver)
+    }
+
+    /// Whether this epoch's sync need not wait for this key: the keepers have every version that can have been answered before
+    /// this epoch. Without keepers there is nothing to wait for, and this node answers nobody.
+    pub(super) fn is_synced(&self) -> bool {
+        self.acked().is_some_and(|ver| ver >= self.sync_ver)
+    }
+}
+
+impl Rec {
+    /// A copy without an owner. We know of no other node that has it.
+    pub(crate) fn without_owner(gen_: Epoch, ver: u64, data: &[u8]) -> Self {
+        Self {
+            gen_,
+            ver,
+            data: State::from_slice(data),
+            owner: None,
+            confirmed: true,
+            acks: Some(0),
+            stamp: 0,
+        }
+    }
+
+    /// Whether two records are equal, wherever their copies are.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        (self.gen_, self.ver, &self.owner, self.confirmed)
+            == (other.gen_, other.ver, &other.owner, other.confirmed)
+            && self.data == other.data
+    }
+
+    /// A copy of a key that `owner` owns, or was granted.
+    pub(crate) fn with_owner(
+        gen_: Epoch,
+        ver: u64,
+        data: &[u8],
+        owner: Arc<NodeId>,
+        confirmed: bool,
+    ) -> Self {
+        Self {
+            owner: Some(owner),
+            confirmed,
+            acks: None,
+            ..Self::without_owner(gen_, ver, data)
+        }
+    }
+
+    /// Whether the record has a live, confirmed owner, which sends the copies itself.
+    pub(crate) fn has_confirmed_owner(&self, cx: &Context) -> bool {
+        let owner = self.owner.as_deref();
+        (self.confirmed || cx.planted.has(Defect::OnlyDeadOwnersPushed))
+            && owner.is_some_and(|owner| cx.layout.is_active(owner))
+    }
+}
+
+impl Slot {
+    pub(crate) fn as_own(&self) -> Option<&Own> {
+        match self {
+            Self::Own(own) => Some(own),
+            Self::Rec(_) => None,
+        }
+    }
+
+    pub(crate) fn as_rec(&self) -> Option<&Rec> {
+        match self {
+            Self::Rec(rec) => Some(rec),
+            Self::Own(_) => None,
+        }
+    }
+
+    /// Whether the slot has only the replies to past requests, and no state: the server was deleted, or its calls have failed.
+    pub(crate) fn has_lost_its_state(&self) -> bool {
+        !self.data().is_empty() && is_blank(self.data())
+    }
+
+    /// The encoded snapshot of the server.
+    pub(crate) fn data(&self) -> &[u8] {
+        match self {
+            Self::Own(own) => &own.data,
+            Self::Rec(rec) => &rec.data,
+        }
+    }
+
+    /// Whether copies of the key are missing.
+    pub(super) fn is_unsettled(&self) -> bool {
+        match self {
+            Self::Own(own) => own.unsettled,
+            Self::Rec(rec) => rec.acks.is_some(),
+        }
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        match self {
+            Self::Own(own) => own.stamp,
+            Self::Rec(rec) => rec.stamp,
+        }
+    }
+
+    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
+        match self {
+            Self::Own(own) => own.stamp = stamp,
+            Self::Rec(rec) => rec.stamp = stamp,
+        }
+    }
+}
+
+impl Tagged for Slot {
+    fn role(&self) -> Role {
+        match self {
+            Self::Own(_) => Role::Owned,
+            Self::Rec(rec) if rec.confirmed && rec.owner.is_some() => Role::Kept,
+            Self::Rec(rec) if rec.owner.is_none() && is_blank(&rec.data) => Role::Blank,
+            Self::Rec(_) => Role::Loose,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::engine::store::table::Content;
+
+    #[test]
+    fn an_entry_of_the_table_takes_a_block_of_96_bytes() {
+        // mimalloc has blocks of 80, 96 and 112 bytes, and adds 7 for the alignment where a size is no power of two.
+        assert_eq!(size_of::<Content<Slot>>(), 88);
+    }
+
+    #[test]
+    fn the_role_of_a_record_tells_whether_its_owner_is_known() {
+        let role = |rec| Slot::Rec(rec).role();
+        let loose = || Rec::without_owner(Epoch(1), 1, b"1");
+        assert_eq!(role(loose()), Role::Loose);
+        let owner = Some(Arc::new(NodeId::new("a@h", 1)));
+        assert_eq!(role(Rec { owner, ..loose() }), Role::Kept);
+        assert_eq!(role(Rec::without_owner(Epoch(1), 2, b"\0")), Role::Blank);
+    }
+}

@@ -1,0 +1,260 @@
+//! A sweep adapts the slots to a new view, a few at a time: there may be millions of keys, and most of them do not change. If a
+//! step touches a key that the sweep has not reached, we look at this key first. To all other nodes it seems that we looked at
+//! every key at the install: what becomes of a key depends on the view and the key alone, nothing else happens to the key
+//! before we look at it, and the barrier waits for the end of the sweep.
+//!
+//! If the last barrier completed and nobody has left since, most slots already fit the new view, and the hash and the role in
+//! the table prove it: an owned key whose keepers are all old members, or a record with a confirmed owner that still belongs
+//! here. We skip these without touching their memory; the cache miss is the cost.
+//!
+//! Rule: **Sweep** (views).
+//!
+//! [`Sweep`] owns the position of the walk, and the surplus records that it has found. [`Sweeper`] changes slots as `fit` says, and
+//! tells the healing and the blanks what it finds.
+
+use smallvec::SmallVec;
+
+use super::blanks::Blanks;
+use super::fit::{self, Fit, Need};
+use super::healing::Healing;
+use super::inventory::Inventory;
+use super::prefetch::{PREFETCHED, prefetch, prefetch_keys};
+use super::slot::{Own, Slot, Stamp};
+use crate::protocol::engine::context::Context;
+use crate::protocol::engine::effect::{Effect, Effects};
+use crate::protocol::engine::layout::Growth;
+use crate::protocol::types::{Key, KeyRef};
+
+/// How many places one step of a sweep looks at.
+const SWEPT_AT_ONCE: usize = 512;
+
+/// Ends the server of a key that a leaving node gives up, and takes over its requests.
+pub(super) type GiveUp<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
+
+/// The progress of the sweep that follows an install.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Sweep {
+    /// The next place to look at; none after the last one.
+    next: Option<usize>,
+    /// The `moves` of the table when the first place was looked at.
+    moves: u32,
+    /// The new members, if the barrier was complete and no active member left. Otherwise the sweep looks at every slot.
+    growth: Option<Growth>,
+    /// How many places one step looks at.
+    at_once: usize,
+    /// Records that do not belong here any more: dropped when the barrier is complete.
+    surplus: Vec<Key>,
+}
+
+impl Sweep {
+    pub(super) fn new() -> Self {
+        Self {
+            next: None,
+            moves: 0,
+            growth: None,
+            at_once: SWEPT_AT_ONCE,
+            surplus: Vec::new(),
+        }
+    }
+
+    pub(super) fn set_at_once(&mut self, places: usize) {
+        self.at_once = places;
+    }
+
+    /// Whether there may be slots that were not looked at after the latest install.
+    pub(super) fn is_running(&self) -> bool {
+        self.next.is_some()
+    }
+
+    /// Whether the sweep still has to look at the slot in this place.
+    pub(super) fn is_stale(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
+        let is_old = |slot: &Slot| slot.stamp() != inventory.stamp();
+        self.is_running()
+            && inventory.table().at(place).is_some_and(is_old)
+            && self.is_concerned(cx, inventory, place)
+    }
+
+    /// Drops the records that do not belong here, since the barrier is complete.
+    pub(super) fn drop_surplus(&mut self, inventory: &mut Inventory) {
+        for key in std::mem::take(&mut self.surplus) {
+            if matches!(inventory.table().get(&key), Some(Slot::Rec(_))) {
+                inventory.remove(&key);
+            }
+        }
+    }
+
+    /// Wipes what no later step depends on. `surplus` is the only key, if its record does not belong here.
+    pub(super) fn forget_history(&mut self, surplus: Option<&Key>) {
+        self.surplus = surplus.into_iter().cloned().collect();
+        if !self.is_running() {
+            (self.moves, self.growth) = (0, None);
+        }
+    }
+
+    /// Whether the slot in this place may not fit the view, as far as its hash and its role tell.
+    fn is_concerned(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
+        let Some((hash, role)) = inventory.table().role_at(place) else {
+            return false;
+        };
+        let growth = self.growth.as_ref();
+        !growth.is_some_and(|growth| fit::is_unaffected(cx, growth, hash, role))
+    }
+}
+
+/// The sweep, with all that it may touch.
+pub(super) struct Sweeper<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) sweep: &'a mut Sweep,
+    pub(super) inventory: &'a mut Inventory,
+    pub(super) healing: &'a mut Healing,
+    pub(super) blanks: &'a mut Blanks,
+}
+
+impl Sweeper<'_> {
+    /// Begins the sweep for a view that was just installed, and looks at the keys that cannot wait. The sweep skips the slots that
+    /// fit the view because of `growth`.
+    pub(super) fn begin(
+        &mut self,
+        growth: Option<Growth>,
+        give_up: GiveUp<'_>,
+        out: &mut dyn Effects,
+    ) {
+        if self.inventory.stamp() == Stamp::MAX {
+            // The stamps wrap around now: no slot may keep an old one, which will be used again.
+            self.finish(give_up, out);
+        }
+        self.inventory.next_stamp();
+        self.healing.clear();
+        let table = self.inventory.table();
+        *self.sweep = Sweep {
+            next: (!table.is_empty()).then_some(0),
+            moves: table.moves(),
+            // The stamps wrap around after the last one, so its sweep must replace the stamps of all slots.
+            growth: growth.filter(|_| self.inventory.stamp() != Stamp::MAX),
+            at_once: self.sweep.at_once,
+            surplus: Vec::new(),
+        };
+        if !self.cx.layout.is_active(self.cx.layout.me()) {
+            // Other nodes may own our keys by now, so we give up all of them at once. No client waits for this node.
+            self.finish(give_up, out);
+        }
+        // Clients wait for some of the keys that lag. For the others, the Puts of the old view are void. So we skip none of them.
+        for keys in self.inventory.lagging().names().chunks(PREFETCHED) {
+            prefetch_keys(self.inventory.table(), keys.iter().map(Key::borrowed));
+            for key in keys {
+                if let Some(place) = self.inventory.table().place_of(key.borrowed()) {
+                    self.look_now(place, out);
+                }
+            }
+        }
+    }
+
+    /// Looks at the next slots.
+    pub(super) fn advance(&mut self, out: &mut dyn Effects) {
+        for (key, need) in self.look_at_next() {
+            self.attend_to(&key, need, out);
+        }
+    }
+
+    /// Looks at the slot of `key` before its turn.
+    pub(super) fn touch(&mut self, key: KeyRef<'_>, out: &mut dyn Effects) {
+        if let Some(place) = self.inventory.table().place_of(key)
+            && self.sweep.is_concerned(self.cx, self.inventory, place)
+        {
+            self.look_now(place, out);
+        }
+    }
+
+    /// Looks at all slots that are left.
+    fn finish(&mut self, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+        while self.sweep.is_running() {
+            for (key, need) in self.look_at_next() {
+                match need {
+                    Need::HandOver => self.hand_over(&key, give_up, out),
+                    Need::Copies | Need::Removal => self.attend_to(&key, need, out),
+                }
+            }
+        }
+    }
+
+    /// Adapts the next slots. Returns the keys that need more at once: that work may move slots, so it must follow the walk.
+    fn look_at_next(&mut self) -> Vec<(Key, Need)> {
+        let mut urgent = Vec::new();
+        let Some(mut next) = self.sweep.next else {
+            return urgent;
+        };
+        let table = self.inventory.table();
+        let (places, moves) = (table.places(), table.moves());
+        if self.sweep.moves != moves {
+            // The table has moved slots, perhaps to places that we have passed: we begin again.
+            (next, self.sweep.moves) = (0, moves);
+        }
+        let end = places.min(next + self.sweep.at_once);
+        while next < end {
+            let to = end.min(next + PREFETCHED);
+            let is_concerned = |at: &usize| self.sweep.is_concerned(self.cx, self.inventory, *at);
+            let concerned: SmallVec<[_; PREFETCHED]> = (next..to).filter(is_concerned).collect();
+            prefetch(self.inventory.table(), &concerned);
+            urgent.extend(concerned.into_iter().filter_map(|at| self.look_at(at)));
+            next = to;
+        }
+        self.sweep.next = (next < places).then_some(next);
+        urgent
+    }
+
+    fn look_now(&mut self, place: usize, out: &mut dyn Effects) {
+        if let Some((key, need)) = self.look_at(place) {
+            self.attend_to(&key, need, out);
+        }
+    }
+
+    /// Adapts the slot in this place to the view, if that was not done yet. Returns the key if it needs more at once.
+    fn look_at(&mut self, place: usize) -> Option<(Key, Need)> {
+        self.inventory.adapt_once(place, |key, slot| {
+            let (fit, is_surplus) = fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
+            self.blanks.note(key, slot);
+            if is_surplus {
+                self.sweep.surplus.push(key.clone());
+            }
+            match fit {
+                Fit::Settled => {}
+                Fit::Open => self.healing.queue(key),
+                Fit::Urgent(need) => return Some((key.clone(), need)),
+            }
+            None
+        })?
+    }
+
+    fn attend_to(&mut self, key: &Key, need: Need, out: &mut dyn Effects) {
+        match need {
+            Need::Copies => {
+                if let Some(mut own) = self.inventory.owned(key) {
+                    own.replicate(self.cx.tick, out);
+                }
+            }
+            Need::Removal => drop(self.inventory.remove(key)),
+            Need::HandOver => out.push(Effect::Broken(format!(
+                "this node leaves in epoch {} and still owns {key:?}; expected that the install gave up all keys",
+                self.cx.layout.epoch()
+            ))),
+        }
+    }
+
+    /// Gives up a key, because this node leaves. The state stays as a record without an owner.
+    fn hand_over(&mut self, key: &Key, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+        let Some(Slot::Own(own)) = self.inventory.table().get(key) else {
+            return;
+        };
+        let rec = fit::record_of_leaver(self.cx, own);
+        if rec.acks.is_some() {
+            self.healing.queue(key);
+        }
+        self.sweep.surplus.push(key.clone());
+        if let Some(Slot::Own(own)) = self.inventory.insert(key, Slot::Rec(rec)) {
+            give_up(key, *own, out);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

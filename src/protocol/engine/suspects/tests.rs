@@ -1,0 +1,412 @@
+//! Tests what happens to a call whose node has died with it.
+
+use std::collections::BTreeSet;
+
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Answer, Effect, Engine, Input, Msg, Progress, Report, Request};
+use crate::protocol::types::{Epoch, NodeName, RequestId};
+
+const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
+
+/// The part of e in a view of a, b, c, d and e, which rank in this order. It has forwarded these requests to b, under the
+/// tokens 1, 2, and so on. The clients' tokens are the numbers of the requests.
+fn with_requests_at_b(numbers: &[u64]) -> Fixture {
+    let mut part = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
+    let pending_max = PENDING_MAX.max(numbers.len());
+    part.engine = Engine::new(id("e@h"), view(1, &ALL), 1, pending_max, 0);
+    for n in numbers {
+        let request = Request {
+            payload: data("call"),
+            ..request(u128::from(*n))
+        };
+        part.ask_with(Some("b@h"), *n, request);
+    }
+    part
+}
+
+fn install(part: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
+    part.step(Input::Install(view(epoch, members)))
+}
+
+/// The barrier of the view is complete in all parts of the node.
+fn calm(part: &mut Fixture, members: &[&str]) -> Vec<Effect> {
+    let mut effects = part.done_by(members);
+    let epoch = part.engine.epoch();
+    effects.extend(part.step(Input::Calm(epoch)));
+    effects
+}
+
+/// The tokens and the requests that were forwarded, with their receivers.
+fn forwards(effects: &[Effect]) -> Vec<(&str, u64, &Request)> {
+    let sent = effects.iter().filter_map(|effect| match effect {
+        Effect::Send {
+            to,
+            msg: Msg::Forward { token, request, .. },
+        } => Some((to.name.as_str(), *token, request)),
+        _ => None,
+    });
+    sent.collect()
+}
+
+fn answer(part: &mut Fixture, from: &str, token: u64, answer: Answer) -> Vec<Effect> {
+    part.hear(from, Msg::Reply { token, answer })
+}
+
+#[test]
+fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
+    let mut part = with_requests_at_b(&[7]);
+    let rest = ["a@h", "c@h", "d@h", "e@h"];
+    let effects = install(&mut part, 2, &rest);
+    assert_eq!(forwards(&effects), []);
+    assert_eq!(answers(&effects), []);
+    // A later request goes on at once.
+    let effects = part.ask(8, request(8));
+    assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+    // This part has its copies in place, and other parts may not.
+    let effects = part.done_by(&["a@h", "c@h", "d@h"]);
+    assert!(has_progress(&effects, Progress::Complete));
+    assert_eq!(forwards(&effects), []);
+    let effects = part.step(Input::Calm(Epoch(1)));
+    assert_eq!(effects, [], "that was the view before");
+    let effects = part.step(Input::Calm(Epoch(2)));
+    let [("a@h", token, request)] = forwards(&effects)[..] else {
+        panic!("it goes to one more node: {effects:?}");
+    };
+    assert!(request.again && request.id == Some(RequestId(7)));
+    let effects = answer(&mut part, "a@h", token, Answer::Reply(data("seven")));
+    assert_eq!(answers(&effects), [reply(7, "seven")]);
+}
+
+#[test]
+fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_can() {
+    let names = ["a@h", "b@h", "c@h"];
+    // The key would live with its home, which is the node of the client.
+    let mut part = Fixture::of("a@h");
+    part.ask_with(Some("b@h"), 7, request(7));
+    install(&mut part, 2, &["a@h", "c@h"]);
+    let effects = calm(&mut part, &["c@h"]);
+    assert!(matches!(forwards(&effects)[..], [("c@h", ..)]));
+    // If that node says that the server is here, it runs here.
+    let token = forwards(&effects)[0].1;
+    part.ask(8, request(8));
+    let effects = answer(&mut part, "c@h", token, Answer::Elsewhere(id("a@h")));
+    assert_eq!(runs(&effects), 1);
+
+    // Nobody else hosts the type.
+    let mut hosted = hosted_by(&["a@h", "b@h"]);
+    let mut part = Fixture::in_view("a@h", hosted.clone(), ranked(&names));
+    part.ask_with(Some("b@h"), 7, request(7));
+    hosted.epoch = Epoch(2);
+    hosted.members.retain(|member| member.id != id("b@h"));
+    part.step(Input::Install(hosted));
+    assert_eq!(runs(&calm(&mut part, &["c@h"])), 1);
+}
+
+#[test]
+fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_request() {
+    let mut part = with_requests_at_b(&[7]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let effects = calm(&mut part, &["a@h", "c@h", "d@h"]);
+    assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
+    // It harms nobody now, and need not wait.
+    let effects = install(&mut part, 3, &["c@h", "d@h", "e@h"]);
+    assert!(matches!(
+        sent_to("c@h", &effects)[..],
+        [Msg::Claim { .. }, ..]
+    ));
+    let key = part.key.clone();
+    let owner = id("d@h");
+    let effects = part.hear("c@h", Msg::OwnerIs { key, owner });
+    let [("d@h", _, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.condemned(), Some(("b@h, a@h", &b"call"[..])));
+    assert!(request.again && request.id == Some(RequestId(7)));
+    // If one more node dies meanwhile, that is not its fault.
+    let effects = install(&mut part, 4, &["c@h", "e@h"]);
+    assert!(matches!(
+        sent_to("c@h", &effects)[..],
+        [Msg::Claim { .. }, ..]
+    ));
+}
+
+#[test]
+fn suspects_leave_one_after_the_other() {
+    let mut part = with_requests_at_b(&[7, 8, 9]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let effects = calm(&mut part, &["a@h", "c@h", "d@h"]);
+    let [("a@h", first, _)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    let effects = answer(&mut part, "a@h", first, Answer::Reply(data("7")));
+    let [("a@h", second, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.id, Some(RequestId(8)));
+    // A handler that takes long does not hold up the last one for ever.
+    let ticks: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
+    let third = |(_, token, request): &(&str, u64, &Request)| {
+        *token != second && request.id == Some(RequestId(9))
+    };
+    assert!(forwards(&ticks).iter().any(third), "{ticks:?}");
+}
+
+/// Their clients wait for ten seconds, and the suspects of the other parts wait for these.
+#[test]
+fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
+    let numbers = Vec::from_iter(1..=1_000);
+    let mut part = with_requests_at_b(&numbers);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let mut tried = BTreeSet::new();
+    let mut note = |effects: &[Effect]| {
+        let ids = forwards(effects).into_iter().map(|(.., r)| r.id);
+        tried.extend(ids);
+        tried.len()
+    };
+    assert_eq!(note(&calm(&mut part, &["a@h", "c@h", "d@h"])), 1);
+    let mut counts = (0..10).map(|_| note(&part.step(Input::Tick)));
+    let before_last = counts.by_ref().take(9).last();
+    assert!(before_last < Some(5), "first, each is alone");
+    assert_eq!(counts.next(), Some(numbers.len()));
+    (0..3).for_each(|_| drop(part.step(Input::Tick)));
+    assert!(!part.engine.has_suspects(), "it is the next part's turn");
+    // After another death, they leave one after the other again.
+    install(&mut part, 3, &["a@h", "d@h", "e@h"]);
+    assert_eq!(forwards(&calm(&mut part, &["a@h", "d@h"])).len(), 1);
+}
+
+#[test]
+fn no_suspect_follows_one_whose_node_may_be_dead() {
+    let mut part = with_requests_at_b(&[7, 8]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut part, &["a@h", "c@h", "d@h"]);
+    part.engine.unlinked(&id("a@h"));
+    let is_next = |(.., request): &(&str, u64, &Request)| request.id == Some(RequestId(8));
+    let ticks: Vec<Effect> = (0..20).flat_map(|_| part.step(Input::Tick)).collect();
+    assert!(!forwards(&ticks).iter().any(is_next), "{ticks:?}");
+    // The node lives: only its connection was lost.
+    let effects = part.step(Input::Linked);
+    assert!(forwards(&effects).iter().any(is_next), "{effects:?}");
+}
+
+#[test]
+fn the_death_of_the_second_node_condemns_only_who_was_there() {
+    let mut part = with_requests_at_b(&[7, 8]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut part, &["a@h", "c@h", "d@h"]);
+    install(&mut part, 3, &["c@h", "d@h", "e@h"]);
+    let effects = calm(&mut part, &["c@h", "d@h"]);
+    let [("c@h", _, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.id, Some(RequestId(8)));
+    assert_eq!(request.condemned(), None);
+}
+
+#[test]
+fn a_suspect_that_another_death_interrupts_waits_again() {
+    let mut part = with_requests_at_b(&[7]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut part, &["a@h", "c@h", "d@h"]);
+    // The node that has it lives on, but copies are missing again.
+    let effects = install(&mut part, 3, &["a@h", "d@h", "e@h"]);
+    assert_eq!(forwards(&effects), []);
+    let effects = calm(&mut part, &["a@h", "d@h"]);
+    let [("a@h", _, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.condemned(), None);
+}
+
+#[test]
+fn a_node_that_leaves_properly_has_died_with_nothing() {
+    let mut part = with_requests_at_b(&[7]);
+    let effects = part.step(Input::Install(leaving(2, &ALL, &["b@h"])));
+    assert!(matches!(
+        sent_to("a@h", &effects)[..],
+        [Msg::Claim { .. }, ..]
+    ));
+}
+
+/// The view before does not mark it as leaving if too few others would stay to hold all copies.
+#[test]
+fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
+    let mut part = with_requests_at_b(&[7]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut part, &["a@h", "c@h", "d@h"]);
+    part.engine.note_leavers(vec![id("a@h")]);
+    install(&mut part, 3, &["c@h", "d@h", "e@h"]);
+    let effects = calm(&mut part, &["c@h", "d@h"]);
+    let [("c@h", _, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.condemned(), None);
+}
+
+#[test]
+fn a_timer_is_no_suspect_after_proper_leaves() {
+    let names = ["a@h", "b@h", "c@h", "d@h"];
+    let mut part = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+    for (epoch, gone) in [(2, 1), (3, 2)] {
+        part.engine.note_leavers(vec![id(names[gone - 1])]);
+        install(&mut part, epoch, &names[gone..]);
+        part.done_by(&["b@h", "d@h"]);
+    }
+    // The server wanted it at the time 5.
+    part.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
+    let due = part.engine.due_timers(5_000).pop();
+    assert_eq!(due.expect("its time has come").dead, []);
+}
+
+#[test]
+fn a_suspect_whose_client_gives_up_is_forgotten() {
+    let mut part = with_requests_at_b(&[7]);
+    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let key = part.key.clone();
+    part.step(Input::Cancel { key, token: 7 });
+    assert_eq!(forwards(&calm(&mut part, &["a@h", "c@h", "d@h"])), []);
+}
+
+#[test]
+fn a_condemned_request_keeps_the_id_of_its_client() {
+    let once = RequestId(5);
+    let payload = [&<[u8; 16]>::from(once)[..], b"call"].concat();
+    let request = || Request {
+        payload: payload.clone().into(),
+        once: true,
+        ..request(1)
+    };
+    let dead = ["a@h", "b@h"].map(NodeName::new);
+    let mut condemned = request();
+    assert_eq!(condemned.condemned(), None);
+    condemned.condemn(&dead);
+    assert_eq!(condemned.condemned(), Some(("a@h, b@h", &b"call"[..])));
+    assert_eq!(condemned.ids(), request().ids());
+    let mut brief = request();
+    brief.condemn_briefly();
+    assert_eq!(brief.condemned(), Some(("", &b""[..])));
+    assert_eq!(brief.ids(), request().ids());
+    let long = NodeName::new("ä".repeat(200));
+    let mut condemned = request();
+    condemned.condemn(&[long]);
+    assert!(
+        condemned
+            .condemned()
+            .is_some_and(|(names, call)| names.len() == 254 && call == b"call")
+    );
+}
+
+/// The home of the key was its owner, and has died when the server got the call that it wanted.
+#[test]
+fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
+    let mut part = Fixture::of("b@h");
+    // The server wants it at the time 5.
+    part.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
+    assert_eq!(part.engine.due_timers(4), []);
+    install(&mut part, 2, &["b@h", "c@h"]);
+    let [due] = &part.engine.due_timers(6)[..] else {
+        panic!("its time has come");
+    };
+    assert_eq!(due.dead, [NodeName::new("a@h")]);
+    let mut effects = Vec::new();
+    let ring = request(1);
+    part.engine.ask_suspect(7, due.clone(), ring, &mut effects);
+    assert_eq!(effects, []);
+    assert_eq!(part.engine.due_timers(5_000), [], "it waits");
+    // c has acknowledged the copy that it lacked.
+    part.hear(
+        "c@h",
+        Msg::HoldAck {
+            key: part.key.clone(),
+            gen_: Epoch(1),
+            ver: 1,
+        },
+    );
+    let effects = calm(&mut part, &["c@h"]);
+    assert!(
+        matches!(forwards(&effects)[..], [("c@h", ..)]),
+        "{effects:?}"
+    );
+    assert_eq!(part.engine.due_timers(9_000), [], "it is there");
+}
+
+/// Three nodes, and two have died. The last one has no backups, and serves nobody. But it knows enough to tell the client.
+#[test]
+fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
+    let last = |state: &'static str| {
+        let mut part = Fixture::of("c@h");
+        part.ask_with(Some("b@h"), 7, request(7));
+        part.ask_with(Some("b@h"), 8, request(8));
+        install(&mut part, 2, &["a@h", "c@h"]);
+        part.put("a@h", 1, 1, state);
+        let effects = calm(&mut part, &["a@h"]);
+        assert!(
+            matches!(forwards(&effects)[..], [("a@h", ..)]),
+            "{effects:?}"
+        );
+        install(&mut part, 3, &["c@h"]);
+        answers(&part.step(Input::Refuse))
+    };
+    let answers = last("\u{0}\0\0");
+    let [(8, Answer::Unknown), (7, Answer::Condemned(request))] = &answers[..] else {
+        panic!("{answers:?}");
+    };
+    assert_eq!(request.1.condemned(), Some(("b@h, a@h", &b""[..])));
+    // A state that cannot be read here may include the request.
+    let unread = last("?");
+    assert_eq!(unread, [(8, Answer::Unknown), (7, Answer::Unknown)]);
+}
+
+/// Each time, the server lives with its home, so that nobody is left who counts the deaths.
+#[test]
+fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
+    let names = ["a@h", "b@h", "c@h", "d@h"];
+    let due = |is_healed: bool| {
+        let mut part = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+        // The server wants it at the time 5.
+        let timed = "\u{2}\u{3}\u{5}\0\0";
+        install(&mut part, 2, &names[1..]);
+        if is_healed {
+            part.done_by(&["b@h", "d@h"]);
+        }
+        part.put("b@h", 2, 1, timed);
+        assert_eq!(part.engine.due_timers(6), [], "b is the home");
+        install(&mut part, 3, &names[2..]);
+        let due = part.engine.due_timers(5_000).pop();
+        (part, due.expect("its time has come"))
+    };
+    let (mut part, ring) = due(true);
+    assert_eq!(ring.dead, ["a@h", "b@h"].map(NodeName::new));
+    part.engine
+        .ask_suspect(7, ring, request(1), &mut Vec::new());
+    // The new home asks all members what they have.
+    let (key, report) = (part.key.clone(), Report::Nothing);
+    let effects = part.hear("d@h", Msg::Report { key, report });
+    let run = effects.iter().find_map(|effect| match effect {
+        Effect::Run { request, .. } => Some(request),
+        _ => None,
+    });
+    let run = run.expect("it harms nobody");
+    assert!(run.condemned().is_some_and(|(dead, _)| dead == "a@h, b@h"));
+    // Before the barrier, nobody has tried it again.
+    assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);
+}
+
+#[test]
+fn a_request_that_came_after_the_death_goes_on_at_once() {
+    let mut part = with_requests_at_b(&[7]);
+    // Its connection ends before the next view is decided.
+    part.engine.unlinked(&id("b@h"));
+    part.ask_with(Some("b@h"), 8, request(8));
+    let effects = install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    assert!(matches!(
+        sent_to("a@h", &effects)[..],
+        [Msg::Claim { .. }, ..]
+    ));
+    let (key, owner) = (part.key.clone(), id("c@h"));
+    let effects = part.hear("a@h", Msg::OwnerIs { key, owner });
+    let [("c@h", _, request)] = forwards(&effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(request.id, Some(RequestId(8)));
+}
