@@ -408,13 +408,8 @@ impl Part {
                 Effect::WantView(peer)
             }
             Of::Progress(epoch, progress) => Effect::Progress(epoch, progress),
-            // Casts may still wait: see `is_quiet`.
-            Of::Quiet => return,
-            Of::Broken(invariant) => Effect::Broken(invariant.to_owned()),
-            Of::Refused { from, rule } => Effect::Refused {
-                from,
-                reason: rule.to_owned(),
-            },
+            Of::Broken(invariant) => Effect::Broken(invariant),
+            Of::Refused { from, reason } => Effect::Refused { from, reason },
         };
         self.out.effects.push_back(effect);
     }
