@@ -40,7 +40,7 @@
 //! rewards of three nodes, though. Copies in frames of their own, beside those of clients, a budget of copies for each
 //! reward, and frames of 4 KiB instead of 32 for several threads did not move more records for the rewards that they cost.
 //!
-//! A part adapts to a new view a few slots at a time (`src/protocol/engine/sweep.rs`). All at once, the longest wait of a client is
+//! A part adapts to a new view a few slots at a time (`src/protocol/engine/slots/sweep.rs`). All at once, the longest wait of a client is
 //! twice as long: 41 ms instead of 19 with 100,000 players.
 //!
 //! `cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N] [--seconds N] [--threads N] [--json]

@@ -316,3 +316,46 @@ fn every_deliberate_defect_is_planted_in_a_check() {
         .collect();
     assert!(unchecked.is_empty(), "no check finds {unchecked:?}");
 }
+
+#[test]
+fn each_rule_names_its_file_and_each_file_its_rule() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
+    let read = |path: &Path| fs::read_to_string(path).expect("a source file");
+    let map = read(&root.join("../guide/source.md"));
+    let (mut stated, mut subject) = (BTreeSet::new(), String::new());
+    for line in read(&root.join("mod.rs")).lines() {
+        if let Some(heading) = line.strip_prefix("//! # ") {
+            subject = heading.to_lowercase();
+        } else if let Some(rule) = line.strip_prefix("//! - **") {
+            let (name, rest) = rule.split_once("** (`").expect("a name, and a file");
+            let (file, _) = rest.split_once('`').expect("the end of the file");
+            let is_row = |row: &str| row.contains(&format!("| {name} |")) && row.contains(file);
+            assert!(map.lines().any(is_row), "source.md has no row for {name}");
+            stated.insert((root.join(file), format!("**{name}** ({subject}).")));
+        }
+    }
+    assert!(!stated.is_empty());
+    for path in sources(&root) {
+        for rule in read(&path)
+            .lines()
+            .filter_map(|line| line.strip_prefix("//! Rule: "))
+        {
+            let rule = (path.clone(), rule.to_owned());
+            assert!(stated.remove(&rule), "mod.rs does not state {rule:?}");
+        }
+    }
+    assert!(stated.is_empty(), "no file names {stated:?}");
+}
+
+#[test]
+fn no_file_of_tests_is_much_longer_than_600_lines() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut files = sources(&root.join("src"));
+    files.retain(|path| {
+        path.strip_prefix(root)
+            .is_ok_and(|it| it.to_string_lossy().contains("tests"))
+    });
+    files.extend(sources(&root.join("tests")));
+    files.retain(|path| fs::read_to_string(path).expect("a file").lines().count() > 630);
+    assert!(files.is_empty(), "split by subject: {files:?}");
+}

@@ -25,7 +25,7 @@
 //!
 //! | what | gain | where |
 //! | --- | --- | --- |
-//! | a part reads ahead what the next 64 steps will touch | a sixth more rewards | `src/protocol/engine/prefetch.rs` |
+//! | a part reads ahead what the next 64 steps will touch | a sixth more rewards | `src/protocol/engine/slots/prefetch.rs` |
 //! | the task that has a call runs the handler | rewards of idle players take a third of the time | `src/actors/server_slot.rs` |
 //! | one task runs the players that a round of their part has calls for | half as many more where any node is asked | `src/actors/runner.rs` |
 //! | the frames of all parts to one peer leave together | a third more rewards with 64 in flight, a sixth with 1,024 | `src/net/groups.rs` |

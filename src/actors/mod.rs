@@ -1,7 +1,7 @@
 //! The ractor actors that drive the protocol: one for the membership, one for each part of the key space, and one for each
 //! server, unless the servers share the actor of their part.
 //!
-//! The way of a reward, down to the keeper of its server and back:
+//! The way of a call, down to the keeper of its server and back:
 //!
 //! 1. `gen_server.rs` encodes the call. [`client`] finds the part that its key belongs to.
 //! 2. [`part`] admits the call, and finds the server if it lives here.

@@ -1,121 +1,172 @@
 //! The protocol, pure and deterministic: inputs in, effects out. It has no clock, no randomness and no I/O.
 //!
-//! There are two machines. [`members::Members`], one per node, agrees on views and holds the lease. [`engine::Engine`],
-//! [`PARTS`] per node, keeps the owners and records of one part of the key space. The same code is model-checked,
-//! simulated and run.
+//! A node drives two types. [`members::Members`], one per node, agrees on views and holds the lease. [`part::Part`], [`PARTS`] per
+//! node, has the servers and records of one part of the key space. The same two types are model-checked, simulated and run.
 //!
-//! # The rules
+//! Messages may get lost, arrive twice and overtake each other; only their sender is proven. (A connection keeps messages in order,
+//! and loses them only when it ends. No rule relies on that.)
 //!
-//! **Placement.** Rank is rendezvous hashing over node *names* among the active members (members that are not
-//! leaving). The *home* of a key is rank 0; its *keepers* are the first `backups` active members that are not the
-//! owner; a record without an owner lives on the first `backups + 1`. The home is the owner or its first keeper, so
-//! that its record doubles as the directory entry: to find or to claim a server, a node asks its home, in one round
-//! trip. Members that share a machine or a zone are not next to each other in a ranking, if that can be, and an owner that shares one with a
-//! keeper has one keeper more. The argument is in `placement.rs`; what such copies stand is in `site.rs`.
+//! All rules follow, by subject. Each names its file, which has the argument.
 //!
-//! **Owner.** The owner passes a request to the server, replicates the new state to every keeper under a version number, and
-//! sends the reply when every keeper has that version *and* this node has a lease. The server handles further requests
-//! meanwhile; their replies wait for their own versions.
+//! # Placement
 //!
-//! **Directory.** Only the home answers claims, and only if it has authority over the key: it has been the home in every
-//! view since the last one whose barrier it completed, including that one, or every member has reported what it has of the
-//! key. A grant does not acknowledge a copy; the new owner confirms the grant with a put. A node that has put the server to
-//! rest claims it again like any other. Only a node that hosts the server type gets a grant. To any other node, the home names
-//! the first host in the key's ranking; the requests go there, and this host claims the key.
+//! - **Ranking** (`placement.rs`). Rendezvous hashing over node *names* ranks the *active* members, those that are not leaving. The
+//!   *home* of a key is the first. Its *keepers* are the first `backups` that are not the owner. A record without an owner lives on
+//!   the first `backups + 1`. So the home is the owner or its first keeper, and its record doubles as the directory entry. Members
+//!   that share a machine or a zone are not next to each other in a ranking, if that can be; an owner that shares one with a keeper
+//!   has one keeper more.
+//! - **Sites** (`site.rs`). The nodes of one machine, or of one zone, may be lost together.
+//! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it has been the home in every view since the last one
+//!   whose barrier it completed, including that one.
 //!
-//! **A new view.** An owner puts its state to the keepers that lack it. A node passes on each record without a live,
-//! confirmed owner to the members where such records live. When all copies that a node sent are acknowledged, it says
-//! *done* to all members. When *done* has arrived from every member, the barrier is complete: the node has authority over
-//! all keys whose home it is, and drops surplus records, not earlier.
+//! # Owner
 //!
-//! **Views.** One instance of single-decree Paxos per epoch, whose acceptors are the members of the view before. A quorum
-//! is a majority, or exactly half when all the others are *known dead*. A member is known dead if a newer incarnation
-//! answers at the same address, the operator vouches for its end (`forget`), it said farewell, or its guardian witnessed
-//! the end of its process (see [`crate::guardian`]). So the survivor of two nodes goes on with the other one after its
-//! restart, and a node that is alone answers nobody.
+//! - **Replication** (`engine/owner.rs`). The owner passes a request to the server, and puts the new state to every keeper under a
+//!   version number. It replies when every keeper has that version *and* the node has a lease. Meanwhile the server handles further
+//!   requests. A client on the owner's node may call the server directly; the outcome counts from when the part has recorded it.
+//!   The server itself answers a read if all keepers have the version that it read, and the node has a lease in their view. A sole
+//!   active member answers nobody, unless it is set to have no backups.
+//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state, and passes a copy without an owner, a *Hold*, on to where
+//!   it belongs. The sender of a Hold has that copy, and does not get it back.
+//! - **Restart** (`engine/server.rs`). The successor of a server starts from the latest state, and gets the requests that were not
+//!   handled.
+//! - **Books** (`engine/books.rs`). A part counts and limits the requests, replies and questions that wait in it.
 //!
-//! **Founding, and going on after the loss of a majority.** A node that is in no cluster joins a member of one. If it finds
-//! none, or if too few members are left to decide, a node *leads*: it founds a cluster, or goes on with its own, when all
-//! nodes that it knows by name follow it. The reasons are in `members/everybody.rs` and `members/entry.rs`:
+//! # Directory
 //!
-//! - Nodes tell each other the names that they know, and dial all of them.
-//! - A leader asks twice. First every other node says that it is in no cluster; then every node follows, still in the same
-//!   life.
-//! - In one life, a node asks only one other node to admit it. The life ends when that node is lost.
-//! - The first view after a loss has a later epoch than any that the dead can have decided, so that nodes with an older
-//!   view give way. A member that hears that it was voted out asks for a confirmation before it gives up its data.
-//! - Before a node tells others whom it follows or which view it is in, it writes this down.
-//! - A node waits for no process of its own machine that does not run, and asks all that run and were in its cluster.
-//! - A node belongs to the cluster that it was in last, until it leaves for good or nobody else of that cluster is left. Nodes of
-//!   two clusters may meet, and learn nothing from each other: `members/foreign.rs`.
-//! - A newcomer is admitted when all members that live can reach it: `members/admission.rs`.
-//! - Nodes that come and go under new names begin a cluster by number, and ask no name that they are not linked with.
-//! - A member of a cluster that serves forgets names that nobody has met, and after a while those of former members that are gone. Each of them
-//!   is then like a newcomer, which dials the others itself.
+//! - **Claim** (`engine/routing.rs`). A request goes to the owner if its node knows one. Otherwise it waits, and the node claims
+//!   the key from the home.
+//! - **Grant** (`engine/directory.rs`). Only a home with authority answers a claim: it names the owner, or grants the key. A grant
+//!   acknowledges no copy; the new owner confirms it with a put. Only a node that hosts the server type gets a grant. To any other
+//!   node, the home names the first host in the ranking, which then claims the key.
+//! - **Inquiry** (`engine/inquiry.rs`). A home without authority asks all members what they have of one key, and has authority over
+//!   it when all have answered. So nobody waits for the copies of all keys. A member that has nothing of a key does not own it,
+//!   whatever a record of an earlier epoch says.
+//! - **Hints** (`part/hints.rs`). A node forwards a request without a claim to the member that owned the key a moment ago. A hint
+//!   may be wrong in any way: the receiver follows no hint of its own, but asks the home.
+//! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is.
+//! - **Census** (`engine/census.rs`). All members together list the keys of a range, each those whose home it is, within one view.
 //!
-//! **Settings.** The view says which lease, promise, number of backups and policy after a loss are in force. When all members were
-//! started with others, a view of its own brings these: `members/terms.rs`.
+//! # Views
 //!
-//! **Lease.** A pong counts for its pinger for L from when the ping was *sent*; the ponger promises not to vote the pinger
-//! out for G > L. A pong waits for the next heartbeat of the ponger, unless its pinger needs it. A node answers clients
-//! while pongs from a strict majority of the members count. It counts itself, unless it has voted on the next view. A vote
-//! waits until the promises to all members that it evicts have run out, unless they are known dead. A new view may have
-//! another L and G; no promise is shortened by that.
+//! A *view* names the members of one *epoch*. The membership decides it:
 //!
-//! **Deadly requests.** A request that was with a node when that node died goes to one more node, when all copies are in place
-//! again. If that node dies as well, no handler gets the request any more: `engine/suspects.rs`.
+//! - **Agreement** (`agreement.rs`). Each epoch has one instance of single-decree Paxos, whose acceptors are the members of the
+//!   view before. A quorum is a majority, or exactly half when all the others are known dead. So the survivor of two nodes goes on
+//!   with the other one after its restart.
+//! - **Known dead** (`members/dead.rs`). A member is *known dead* if a newer incarnation answers at its address, an operator
+//!   vouches for its end, it has said farewell, or its guardian has witnessed the end of its process.
+//! - **Suspicion** (`members/health.rs`). A node suspects the members that are silent or refuse connections. A node that had no
+//!   majority evicts no living member for one suspicion time: its own links were broken, not theirs.
+//! - **Next view** (`members/wish.rs`). A node first wishes to evict, then to drop leavers, change the terms, admit, mark as
+//!   leaving, and renew the view.
+//! - **Proposer's turn** (`members/turn.rs`). A proposer lets a rival finish. Then the proposers take turns by rank.
+//! - **Guarded vote** (`members/vote.rs`). A proposer names the members that it evicts already in its *Prepare*. Acceptors stop
+//!   ponging these members at once, and vote when their promises to them have run out, unless they are known dead. So the cluster
+//!   keeps answering while an eviction waits.
+//! - **News of views** (`members/news.rs`). Later views spread from node to node. A member that hears that it was voted out asks
+//!   for a confirmation before it gives up its data.
+//! - **Terms** (`members/terms.rs`). The view says which lease, promise, number of backups and policy after a loss are in force.
+//!   When all members were started with others, a view of its own brings these.
+//! - **Copies left** (`members/copies.rs`). Nothing is lost if the backups cover all members that have vanished since the last
+//!   barrier.
+//! - **Possible loss** (`members/loss.rs`). If something may be lost, the members say so. If the terms want it, they answer nobody
+//!   until an operator accepts the loss.
+//! - **Forget** (`members/forget.rs`). An operator's word makes a node dead, unless the node is still heard.
+//! - **Leave** (`members/leave.rs`). A leaver whose barrier is complete says farewell, so that the others do not wait for its
+//!   lease.
+//! - **Sound messages** (`members/sound.rs`). The membership refuses what no correct node sends.
 //!
-//! **Messages** may get lost, arrive twice and overtake each other; only their sender is proven. (A connection keeps
-//! messages in order, and loses them only when it ends. No rule relies on that.)
+//! Each part then moves its copies:
 //!
-//! # Rules that came later
+//! - **Install** (`part.rs`). A new view voids all messages of the view before, and the part sends again what still matters.
+//! - **Fit** (`engine/slots/fit.rs`). An owner puts its state to the keepers that lack it. A node passes each record without a
+//!   live, confirmed owner on to the members where such records live.
+//! - **Sweep** (`engine/slots/sweep.rs`). A part fits its keys one by one. A key that is used before its turn goes first.
+//! - **Healing** (`engine/slots/healing.rs`). A part sends missing copies a few at a time, until they are acknowledged.
+//! - **Barrier** (`engine/barrier.rs`). When all its copies are acknowledged, a node says *done* to all members, and whether it has
+//!   their *done*; if not, they send it again. When *done* has arrived from every member, the barrier is complete: the node has
+//!   authority over all keys whose home it is, and drops surplus records, not earlier.
+//! - **Parked messages** (`engine/parked.rs`). A message of a later epoch waits for its view.
+//! - **Quiesce** (`engine/leave.rs`). A leaver refuses its clients, starts no request of a peer, and then gives up all its servers.
 //!
-//! These rules were found by running, simulating and checking this code. The reasons are in the code.
+//! # Founding
 //!
-//! - A proposer names the members that it evicts already in its *Prepare*. Acceptors stop ponging these members at once,
-//!   and promise only when their own promises to them have run out: the cluster keeps answering clients while an eviction
-//!   waits.
-//! - A node that had no majority evicts no living member for one suspicion time: its own links were broken, not theirs.
-//! - A node that was evicted while alive waits longer before each attempt to come back, so that a link that stays broken
-//!   does not change views for ever.
-//! - A *done* says whether its sender has received the *done* of the receiver. If not, the receiver sends its own again.
-//! - If a key is claimed from a home without authority, the home asks all members what they have of this key, and grants
-//!   the newest state when all have answered. This is a barrier for one key, so that nobody waits for the copies of all
-//!   keys. The argument is in `engine/inquiry.rs`.
-//! - A node may forward a request without a claim, to the node that its driver believes to be the owner (a *hint*). After a
-//!   new view, requests that were forwarded under the old one go to the same node again, also as hints. A hint may be wrong
-//!   in any way: a node that receives a request for a key that it does not own asks the home and follows no hint. It passes
-//!   nothing on, but names the owner to the sender. So requests do not go in circles, and the node of the client always knows
-//!   who has its request.
-//! - A part installs a view key by key, and a key that is used before its turn is looked at first: `engine/sweep.rs`.
-//! - The sender of a Hold has the copy, so a receiver that has the same copy need not send it back.
-//! - A leaver whose barrier is complete says farewell. The others then know that it is dead, and do not wait for its lease.
-//! - A lease is valid for one view: a part answers only when it has installed the view of the lease. Parts hear of views
-//!   and evictions later than the membership does, and by then another node may own their servers.
-//! - A sole active member can make no copies: its barrier completes, and it answers nobody.
-//! - A request that changed nothing, and whose client gave no id, is remembered at the server only, and not written: as long as
-//!   this node owns the server, a copy of the request comes here, and no node takes an answer to a copy that it has sent again
-//!   under a new view. The server's memory is added to its record when it goes to rest or ends.
-//! - A server can want a call later. The home of its key sees to that: `engine/timers.rs`.
-//! - All members together list the keys of a range, each for the keys whose home it is: `engine/census.rs`.
-//! - A part without backups has no keepers, and serves alone: for tests of servers.
-//! - An idle server goes to rest when its keepers have its state and the barrier is complete. Its owner turns it into a
-//!   record without an owner, one version later, and sends Holds to the first `backups + 1` members until all of them have
-//!   acknowledged; only then does it drop a surplus record. With this rule, 'at most one owner in an epoch' (I1, I1') means
-//!   'at most one at a time': versions, not epochs alone, tell which of two owners in one epoch is the later one.
-//! - A client on the owner's node calls the server directly, without the part. The result counts from when the part has
-//!   recorded it; if the part has given up the server by then, the call never happened. The server itself replies to a read
-//!   if all keepers have the version that it read, and the node has a lease in their view.
-//! - A deleted server is one without a state. It is backed up like any other, and goes to rest at once. Its record is
-//!   dropped when no older copy can be left: `engine/blanks.rs`.
-//! - One acknowledgement covers all Puts and Holds of a frame, and counts in one epoch only: `engine/exchange.rs`.
-//! - A node that forwards a request gives it an id, and says how many of its latest ids may still be retried. The server
-//!   forgets the replies to all older requests of this node, and does not carry out late copies of them: `ring.rs`.
-//! - A failure is a reply like any other: the server remembers it, the keepers have it, and it is sent under the lease. So a
-//!   late copy of a request that was reported as failed is never carried out, wherever the server is by then.
-//! - A member that has nothing of a key does not own it, whatever a record of an earlier epoch says: `engine/inquiry.rs`.
-//! - A claim carries the number of servers that its sender has put to rest, and the grant repeats this number: a grant from
-//!   before a rest is void. The argument is in `engine/rest.rs`.
+//! A node that is in no cluster joins a member of one. If it finds none, or if too few members are left to decide, a node *leads*:
+//! it founds a cluster, or goes on with its own.
+//!
+//! - **Names** (`members/contacts.rs`). Nodes tell each other the names that they know, and dial all of them. A member of a cluster
+//!   that serves forgets names that nobody has met, and after a while those of former members. Each of these is then like a
+//!   newcomer, which dials the others itself.
+//! - **Greetings** (`members/greetings.rs`). Nodes without a common view send each other their whole greeting at each change.
+//! - **Everybody follows** (`members/everybody.rs`). A leader asks all nodes that it knows twice. First each says that it is in no
+//!   cluster; then each follows, still in the same life. The first view after a loss has a later epoch than any that the dead can
+//!   have decided. Nodes that come and go under new names begin by number, and ask no name that they are not linked with.
+//! - **One leader per life** (`members/entry.rs`). In one life, a node asks only one other node to admit it. The life ends when
+//!   that node is lost. A node that was evicted alive waits longer before each attempt, so that a broken link does not change views
+//!   for ever.
+//! - **Admission** (`members/admission.rs`). A newcomer is admitted when all members that live can reach it.
+//! - **Files** (`members/files.rs`). A node writes down whom it follows and which view it is in before it tells others. It waits
+//!   for no process of its own machine that does not run, and asks all that run and were in its cluster.
+//! - **Two clusters** (`members/foreign.rs`). A node belongs to the cluster that it was in last, until it leaves for good or nobody
+//!   else of that cluster is left. Nodes of two clusters may meet, and learn nothing from each other.
+//! - **Connect** (`members/connect.rs`). An operator's `connect` succeeds when the peer is in the view, or says why it is not.
+//!
+//! # Lease
+//!
+//! - **Lease** (`lease.rs`). A pong counts for its pinger for L from when the ping was *sent*; the ponger promises not to vote the
+//!   pinger out for G > L. A node has a lease while pongs from a strict majority of the members count. It counts itself, unless it
+//!   has voted on the next view. A new view may have another L and G; no promise is shortened by that.
+//! - **Heartbeat** (`members/heartbeat.rs`). A pong waits for the next heartbeat of the ponger, unless its pinger needs it.
+//! - **Serving** (`members/serving.rs`). A node answers clients while it has a lease, is not alone, and refuses no loss.
+//! - **Lease of one view** (`part/input.rs`). A part answers only when it has installed the view of the lease.
+//!
+//! # Rest
+//!
+//! - **Rest** (`engine/rest.rs`). An idle server goes to rest when its keepers have its state and the barrier is complete. Its
+//!   owner turns it into a record without an owner, one version later, and drops a surplus record only when the first `backups + 1`
+//!   members have it. So a key has at most one owner *at a time*, and versions order two owners of one epoch. A claim carries the
+//!   number of servers that its sender has put to rest, and the grant repeats it: a grant from before a rest is void.
+//! - **Stateless servers** (`part/stateless.rs`). A deleted server is one without a state. It is backed up like any other, and goes
+//!   to rest at once.
+//! - **Blanks** (`engine/slots/blanks.rs`). The record of a deleted server is dropped when no older copy can be left.
+//!
+//! # Retries
+//!
+//! - **Intake** (`engine/intake.rs`). A retry takes the place of its first try, if that is still here. A part refuses a request if
+//!   too much waits.
+//! - **Forwarding** (`engine/forwards.rs`). Only the node of the client forwards a request, and sends it again until it is
+//!   answered, also under a new view. Any other node names the owner. So requests do not go in circles, and the node of the client
+//!   always knows who has its request.
+//! - **Ids of nodes** (`ring/issuer.rs`). A node that forwards a request gives it an id, and says how many of its latest ids may
+//!   still be retried.
+//! - **Replies** (`ring.rs`). A server remembers the replies to requests that may be retried, with its state. It forgets those to
+//!   older requests of a node, and does not carry out late copies of them.
+//! - **Ids of clients** (`ring/old_ids.rs`). The id of a client counts for some minutes, also when its reply is forgotten.
+//! - **What a server writes** (`part/backup.rs`). A change and its reply go into one version. A failure is a reply like any other.
+//!   A request that changed nothing, and whose client gave no id, makes no version.
+//! - **Suspects** (`engine/suspects.rs`). A request that was with a node when that node died goes to one more node, when all copies
+//!   are in place again. If that node dies as well, no handler gets the request any more.
+//!
+//! # Casts and timers
+//!
+//! - **Casts** (`part/casts.rs`). What a handler says to other servers leaves when all keepers have the state behind it, and the
+//!   node has a lease.
+//! - **Timers** (`engine/timers.rs`). A server can want a call later. The time is in its backup, and the home of its key sees to it
+//!   until a version has the end of the timer.
+//! - **Ringing** (`part/ringer.rs`). The call of a timer is a cast, or a suspect if a lost node may have died with it.
+//! - **Watchers** (`part/watchers.rs`). The owner tells a node that has asked for a version of the next change, once. Meanwhile the
+//!   server does not go to rest.
+//!
+//! # Frames
+//!
+//! - **One frame in flight** (`part/exchange.rs`). The next frame with requests or copies waits until the last one is acknowledged,
+//!   or given up.
+//! - **Acknowledgements** (`part/receipt.rs`). One acknowledgement covers all copies of a frame, and counts in one epoch only.
+//! - **Pace** (`part/pace.rs`). A frame has about as many copies that heal the cluster as messages that clients wait for.
+//! - **Patches** (`engine/patch.rs`). Of a large state, a keeper gets only what has changed.
+//! - **Early frames** (`part/early.rs`). A frame of another cluster waits for a view of that cluster.
+//! - **Message checks** (`engine/checks.rs`). A part takes only what a correct member can send in the installed epoch.
 
 pub mod agreement;
 pub mod blob;

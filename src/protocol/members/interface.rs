@@ -80,7 +80,7 @@ pub enum Input {
         /// The latest incarnation that the peer knows.
         known: u64,
     },
-    /// A part of this node wants a view after that one, with the same members: see `engine/blanks.rs`.
+    /// A part of this node wants a view after that one, with the same members: see `engine/slots/blanks.rs`.
     Renew(Epoch),
     /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an operator has listed.
     Answered {

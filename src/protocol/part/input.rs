@@ -1,4 +1,8 @@
 //! What a driver tells its part.
+//!
+//! Rule: **Lease of one view** (lease).
+//!
+//! Each input comes with a [`Leased`], which names its view.
 
 use super::super::blob::Blob;
 use super::super::engine::{Ran, Request};
