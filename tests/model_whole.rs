@@ -114,7 +114,7 @@ fn a_crash_that_one_node_notices_late() {
     holds(
         &Cfg { budget, ..THREE },
         &[goals::ANSWERED, goals::RECOVERED],
-        232_201,
+        232_177,
     );
 }
 
@@ -143,7 +143,7 @@ fn a_witnessed_crash() {
     holds(
         &Cfg { budget, ..THREE },
         &[goals::WITNESSED, goals::RECOVERED],
-        106_804,
+        106_788,
     );
 }
 
@@ -158,7 +158,7 @@ fn a_node_cut_off_is_evicted_and_comes_back() {
     holds(
         &Cfg { budget, ..THREE },
         &[goals::ANSWERED, goals::REJOINED],
-        98_796,
+        98_714,
     );
 }
 
@@ -188,7 +188,7 @@ fn the_survivor_of_two_goes_on_with_the_restarted_other() {
     holds(
         &Cfg { budget, ..TWO },
         &[goals::ANSWERED, goals::RECOVERED],
-        209_789,
+        208_651,
     );
 }
 
@@ -282,7 +282,7 @@ fn nodes_that_connect_to_each_other_become_one_cluster() {
             ..alone
         },
         &[goals::RECOVERED],
-        100_159,
+        102_075,
     );
 }
 
@@ -327,13 +327,13 @@ fn nodes_with_one_list_found_one_cluster() {
             ..LISTED
         },
         &[goals::RECOVERED],
-        20_252,
+        20_432,
     );
 }
 
 #[test]
 fn after_the_loss_of_a_majority_the_survivor_goes_on_with_those_that_are_back() {
-    for (listed, files, states) in [(true, false, 175_934), (false, true, 174_811)] {
+    for (listed, files, states) in [(true, false, 177_535), (false, true, 176_656)] {
         let budget = Budget {
             requests: 1,
             crashes: 2,

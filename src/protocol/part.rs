@@ -436,4 +436,38 @@ impl Part {
     pub fn hint(&self, key: &Key) -> Option<&NodeId> {
         self.out.hints.of(key)
     }
+
+    /// Replaces all hints by this one, or by none: for a model that chooses the hint of each call.
+    pub fn set_hint(&mut self, key: &Key, owner: Option<&NodeId>) {
+        self.out.hints = hints::Hints::default();
+        if let Some(owner) = owner {
+            self.out.hints.learn(key, owner);
+        }
+    }
+
+    /// Takes out the next message that waits for a frame, and leaves the copies: for a model in which only copies wait.
+    pub fn next_message(&mut self) -> Option<(NodeId, Msg)> {
+        self.out.exchange.next_message()
+    }
+
+    /// Gives up the frame in flight to a peer, while no time passes for the other rules. Returns whether there was such a frame.
+    pub fn give_up_frame(&mut self, peer: &NodeId) -> bool {
+        self.out.exchange.outbox(peer).give_up()
+    }
+
+    /// Forgets the frames that have left: for a model that delivers each of their messages by itself, and acknowledges no frame.
+    pub fn forget_frames(&mut self) {
+        self.out.exchange.tidy(outbox::Outbox::forget_frames);
+    }
+
+    /// Wipes what no later step depends on, in a model that has only this key and one part, and that chooses hints, rests and installs
+    /// itself. Two parts that are equal afterwards behave alike there.
+    pub fn forget_history(&mut self, key: &Key) {
+        self.engine.forget_history(key);
+        self.out.exchange.tidy(|outbox| _ = outbox.was_expected());
+        self.set_hint(key, None);
+        self.stateless = Stateless::default();
+        self.turn = None;
+        self.told.clear();
+    }
 }

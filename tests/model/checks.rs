@@ -1,6 +1,6 @@
 //! The invariants of the protocol as properties of the model, and the liveness closure.
 
-use statekeeper::protocol::engine::Input;
+use statekeeper::protocol::part::Input;
 use stateright::{Model, Property};
 
 use super::net::*;
@@ -20,7 +20,7 @@ pub const I2_DURABLE: &str = "I2: some member holds all that was acknowledged";
 pub const I2_AUTHORITY: &str = "I2: the home with authority hands out all that was acknowledged";
 pub const I3: &str = "I3: no operation is applied twice";
 pub const I4: &str = "I4: after quiet time every node serves the key";
-pub const UNBROKEN: &str = "the machine never finds an invariant broken";
+pub const UNBROKEN: &str = "a part never finds an invariant broken";
 pub const UNDEADLY: &str =
     "a call ends at most two nodes, and the second one only when all copies are in place";
 pub const UNSURPRISED: &str = "a home with authority is never surprised";
@@ -50,7 +50,7 @@ fn is_authority_whole(cfg: &Cfg, w: &World) -> bool {
     else {
         return true;
     };
-    if acked == 0 || home.epoch() != w.last || !home.engine.has_authority(&KEY) {
+    if acked == 0 || home.epoch() != w.last || !home.engine().has_authority(&KEY) {
         return true;
     }
     if let Some((_, val)) = home.own() {
@@ -146,7 +146,7 @@ fn settle(cfg: &Cfg, w: &mut World) {
         advance_all(w);
         for n in 0..NODES as u8 {
             if w.node(n).is_some_and(|node| node.epoch() == w.last) {
-                cfg.step(w, n, Input::Tick);
+                cfg.step(w, n, Input::Tick { now_ms: 0 });
             }
         }
     }
@@ -168,8 +168,8 @@ fn advance(cfg: &Cfg, w: &mut World) -> bool {
             cfg.run_oldest(w, n);
             advanced = true;
         }
-        for to in w.take_due(n) {
-            cfg.put(w, n, to);
+        if w.node(n).is_some_and(|node| node.due() != 0) {
+            cfg.put(w, n, Set::MAX);
             advanced = true;
         }
         if cfg.may_complete(w, n) {
@@ -256,7 +256,7 @@ impl Model for Cfg {
                 "a server at rest wakes on another node in the same epoch",
                 |cfg: &Cfg, w| {
                     let woken = |(_, node): (u8, &Node)| {
-                        node.own().is_some() && node.engine.rests() == 0 && w.acked != 0
+                        node.own().is_some() && node.engine().rests() == 0 && w.acked != 0
                     };
                     w.last == 1 && w.rests < cfg.rests && w.living().any(woken)
                 },

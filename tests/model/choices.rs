@@ -28,7 +28,7 @@ impl Cfg {
             if w.rests > 0 && node.may_rest() {
                 acts.push(Action::Rest(n));
             }
-            acts.extend(iter(node.due).map(|to| Action::PutNow { from: n, to }));
+            acts.extend(iter(node.due()).map(|to| Action::PutNow { from: n, to }));
             if w.give_ups > 0 {
                 let late = iter(view.members).filter(|to| node.may_give_up(*to));
                 acts.extend(late.map(|to| Action::GiveUp { from: n, to }));
@@ -41,7 +41,9 @@ impl Cfg {
             if w.crashes > 0 && has(view.members, n) && self.may_lose(w, n).is_some() {
                 acts.push(Action::Crash(n));
             }
-            if epoch > 0 && has(w.views[usize::from(epoch)].leaving, n) && node.engine.is_complete()
+            if epoch > 0
+                && has(w.views[usize::from(epoch)].leaving, n)
+                && node.engine().is_complete()
             {
                 acts.push(Action::Exit(n));
             }
@@ -139,10 +141,7 @@ impl Cfg {
             Action::Deliver(packet) => self.deliver(&mut w, packet),
             Action::Complete(n) => self.complete(&mut w, n),
             Action::Run(n) => self.run_oldest(&mut w, n),
-            Action::PutNow { from, to } => {
-                w.change(from, |node| node.due &= !bit(to));
-                self.put(&mut w, from, to);
-            }
+            Action::PutNow { from, to } => self.put(&mut w, from, bit(to)),
             Action::GiveUp { from, to } => {
                 w.give_ups -= 1;
                 self.give_up(&mut w, from, to);
@@ -224,10 +223,10 @@ impl Cfg {
 fn complete_matters(w: &World, n: u8, backups: u32) -> bool {
     let Some(node) = w.node(n) else { return false };
     let view = w.views[usize::from(node.epoch())];
-    view.home() == Some(n) && !node.engine.has_authority(&KEY)
+    view.home() == Some(n) && !node.engine().has_authority(&KEY)
         || !has(view.top(backups), n) && node.rec().is_some()
         || has(view.leaving, n)
-        || node.engine.has_blanks()
-        || node.engine.has_suspects()
+        || node.engine().has_blanks()
+        || node.engine().has_suspects()
         || w.rests > 0 && node.own().is_some()
 }

@@ -4,17 +4,16 @@
 //! or never: where it came twice, the second would be acknowledged under a number that nobody waits for.
 
 use std::convert::Infallible;
-use std::mem::take;
 
-use statekeeper::protocol::engine::{Copied, Effect, Engine, Msg};
-use statekeeper::protocol::part::{Copies, FRAME_BYTES, FrameWriter, Head, Out, Read, Taken};
-use statekeeper::protocol::types::{Epoch, Key};
+use statekeeper::protocol::engine::{Copied, Msg};
+use statekeeper::protocol::part::{
+    Arrived, Copies, FRAME_BYTES, FrameWriter, Head, Leased, Links, Read, Taken,
+};
+use statekeeper::protocol::types::{Epoch, Key, NodeId};
 
+use super::loose;
 use super::net::*;
 use super::world::*;
-
-/// More ticks than a frame may be in flight.
-const TICKS_MAX: usize = 100;
 
 /// A frame as the network of the model keeps it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
@@ -91,15 +90,18 @@ impl FrameWriter for Page {
     }
 }
 
+/// Links of which only those to these peers have room.
+struct RoomFor(Set);
+
+impl Links for RoomFor {
+    fn has_room(&mut self, peer: &NodeId) -> bool {
+        has(self.0, index(peer))
+    }
+}
+
 impl Node {
     /// Takes in a frame.
-    pub(super) fn take_in(
-        &mut self,
-        leased: bool,
-        from: u8,
-        epoch: u8,
-        frame: Frame,
-    ) -> Vec<Effect> {
+    pub(super) fn take_in(&mut self, lease: Leased, from: u8, epoch: u8, frame: Frame) {
         let Frame {
             number,
             taken,
@@ -118,78 +120,62 @@ impl Node {
             data,
         });
         let read = copied.map(|copied| Ok::<_, Infallible>(Read::Copy(KEY.borrowed(), copied)));
-        self.feed(|engine, out| {
-            let Ok(()) = engine.take_in(leased, &id(from), head, read, out);
-        })
-    }
-
-    /// Runs the part with its outboxes. Returns the effects, but for the copies: these are in the outboxes.
-    pub(super) fn feed(&mut self, feed: impl FnOnce(&mut Engine, &mut Out)) -> Vec<Effect> {
-        let mut out = Out {
-            exchange: take(&mut self.exchange),
-            ..Out::default()
+        let frame = Arrived {
+            from: &id(from),
+            cluster: MAIN,
+            head,
+            messages: read,
         };
-        feed(&mut self.engine, &mut out);
-        self.exchange = out.exchange;
-        let answers = out.answers.into_iter();
-        let answers = answers.map(|(token, answer)| Effect::Answer { token, answer });
-        out.effects.into_iter().chain(answers).collect()
+        let Ok(()) = self.part.take_in(lease, frame);
     }
 
-    /// The next frame to a peer.
-    fn frame(&mut self, to: u8) -> Option<Frame> {
+    /// The next frame to one of these peers, and its receiver.
+    fn next_frame(&mut self, peers: Set) -> Option<(u8, Frame)> {
         let mut page = Page::default();
-        let outbox = self.exchange.outbox(&id(to));
-        let head = outbox.fill(&id(to), &self.engine, true, &mut page)?;
-        Some(Frame {
+        let (to, head) = self.part.next_frame(&mut RoomFor(peers), &mut page)?;
+        let frame = Frame {
             number: head.number as u8,
             taken: head.taken.as_ref().map(Receipt::of),
             copy: page.0,
-        })
-    }
-
-    /// Time passes, until the frame in flight is given up. False if there is none.
-    fn give_up(&mut self, to: u8) -> bool {
-        let outbox = self.exchange.outbox(&id(to));
-        (0..TICKS_MAX).any(|_| outbox.tick())
+        };
+        Some((index(to), frame))
     }
 
     /// Whether a frame to that peer is in flight.
     pub(super) fn may_give_up(&self, to: u8) -> bool {
-        self.clone().give_up(to)
+        self.part.clone().give_up_frame(&id(to))
     }
 }
 
 impl Cfg {
-    /// A node sends a peer the frames that are ready.
-    pub(super) fn send_frames(&self, w: &mut World, from: u8, to: u8) {
-        let Some(epoch) = w.node(from).map(Node::epoch) else {
-            return;
-        };
-        loop {
-            let mut frame = None;
-            w.change(from, |node| {
-                if node.exchange.outbox(&id(to)).is_ready(true) {
-                    frame = node.frame(to);
-                }
-            });
-            let Some(frame) = frame else { return };
+    /// The connections to these peers have room for the copies and acknowledgements that wait.
+    pub fn put(&self, w: &mut World, from: u8, peers: Set) {
+        let Some(node) = w.node_mut(from) else { return };
+        let (epoch, mut sent) = (node.epoch(), Vec::new());
+        if self.framed {
+            while let Some((to, frame)) = node.next_frame(peers) {
+                sent.push((to, Content::Frame(frame)));
+            }
+        } else {
+            for (to, copy) in loose::take_out(&mut node.part, &mut RoomFor(peers)) {
+                sent.extend(Content::of(&copy).map(|content| (index(&to), content)));
+            }
+        }
+        for (to, content) in sent {
             w.send(Packet {
                 epoch,
                 from,
                 to,
-                content: Content::Frame(frame),
+                content,
             });
         }
     }
 
     /// A node gives up the frame in flight to a peer.
     pub(super) fn give_up(&self, w: &mut World, from: u8, to: u8) {
-        w.change(from, |node| {
-            node.give_up(to);
-        });
+        w.change(from, |node| _ = node.part.give_up_frame(&id(to)));
         if !self.slow_puts {
-            self.send_frames(w, from, to);
+            self.put(w, from, bit(to));
         }
     }
 }

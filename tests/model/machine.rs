@@ -1,20 +1,23 @@
-//! The driver of the machines: it feeds them, plays their servers, and carries out their effects.
+//! The driver of the parts: it feeds them, plays their servers, and carries out their effects.
 
 use std::collections::VecDeque;
+use std::iter::from_fn;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::engine::{Answer, Effect, Input, Msg, Progress, Ran};
+use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran};
+use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper::protocol::types::Epoch;
 
+use super::loose;
 use super::net::*;
 use super::world::*;
 
 impl Cfg {
     /// A client asks a node.
     pub fn ask(&self, w: &mut World, node: u8, op: u8, again: bool, hint: Option<u8>) {
-        let owned = w.node(node).and_then(|node| node.engine.owns(&KEY));
+        let owned = w.node(node).and_then(|node| node.engine().owns(&KEY));
         let Some(gen_) = owned.filter(|_| self.direct) else {
-            return self.step(w, node, asked(op, again, hint));
+            return self.play(w, node, Event::Call { op, again, hint });
         };
         let given = Given {
             gen_: gen_.0,
@@ -32,14 +35,8 @@ impl Cfg {
     pub fn install(&self, w: &mut World, node: u8, epoch: u8) {
         let view =
             w.views[usize::from(epoch)].view(epoch, self.frontends, self.together, self.backups);
-        // The driver forgets what it was to send in the view before: what matters is asked for again.
-        w.take_due(node);
-        w.change(node, |node| node.exchange.clear());
-        let members = view.clone();
-        self.step(w, node, Input::Install(view));
-        w.change(node, |node| {
-            node.exchange.retain(|peer| members.contains(peer));
-        });
+        let left = Vec::new();
+        self.step(w, node, Input::Install { view, left });
     }
 
     /// Nobody asks the server of a node for a while.
@@ -56,11 +53,12 @@ impl Cfg {
             Input::Rest {
                 key: KEY.clone(),
                 gen_: Epoch(at.gen_.into()),
+                words: None,
             },
         );
     }
 
-    /// Whether the machine would take the packet now or could later; stale ones are answered with a view.
+    /// Whether the part would take the packet now or could later; stale ones are answered with a view.
     pub fn is_deliverable(&self, w: &World, p: &Packet) -> bool {
         let Some(node) = w.node(p.to) else {
             return false;
@@ -71,7 +69,7 @@ impl Cfg {
         node.epoch() == p.epoch || (node.epoch() > p.epoch && self.takes_stale(&p.content))
     }
 
-    /// Whether the machine would take it in a later epoch; only with a defect.
+    /// Whether the part would take it in a later epoch; only with a defect.
     pub(super) fn takes_stale(&self, content: &Content) -> bool {
         match content {
             Content::Put { .. } | Content::PutAck { .. } => {
@@ -98,7 +96,7 @@ impl Cfg {
         let (own, rec, authority, at_epoch) = (
             node.own(),
             node.rec(),
-            node.engine.has_authority(&KEY),
+            node.engine().has_authority(&KEY),
             node.epoch(),
         );
         if let Content::Hold { at, val } = p.content
@@ -117,19 +115,19 @@ impl Cfg {
         if matches!(p.content, Content::OwnerIs { .. }) && self.rests > 0 {
             w.net.retain(|other| *other != p);
         }
-        if let Content::Frame(frame) = p.content {
+        if let Content::Frame(_) = p.content {
             w.net.retain(|other| *other != p);
-            let Packet { epoch, from, .. } = p;
-            return self.play(w, p.to, Event::Frame { from, epoch, frame });
         }
-        self.step(w, p.to, p.input());
+        self.play(w, p.to, p.arrival());
     }
 
     /// Every member said `Done`, and the node has not used that yet.
     pub fn may_complete(&self, w: &World, n: u8) -> bool {
         w.node(n).is_some_and(|node| {
             let epoch = usize::from(node.epoch());
-            epoch > 0 && !node.engine.is_complete() && w.views[epoch].members & !w.done[epoch] == 0
+            epoch > 0
+                && !node.engine().is_complete()
+                && w.views[epoch].members & !w.done[epoch] == 0
         })
     }
 
@@ -142,17 +140,10 @@ impl Cfg {
     pub(super) fn hear_done(&self, w: &mut World, n: u8, members: Set) {
         for from in iter(members) {
             let Some(node) = w.node(n) else { return };
-            let epoch = node.engine.epoch();
-            let clean = has(w.clean[usize::from(node.epoch())], from);
-            self.step(
-                w,
-                n,
-                Input::Message {
-                    from: id(from),
-                    epoch,
-                    msg: Msg::Done { heard: true, clean },
-                },
-            );
+            let epoch = node.epoch();
+            let clean = has(w.clean[usize::from(epoch)], from);
+            let msg = Msg::Done { heard: true, clean };
+            self.play(w, n, Event::Message { from, epoch, msg });
         }
     }
 
@@ -174,34 +165,15 @@ impl Cfg {
         let mut events = VecDeque::from([(n, event)]);
         loop {
             while let Some((n, event)) = events.pop_front() {
-                let leased = self.is_leased(w, n);
-                let (mut relays, mut out) = (false, Vec::new());
-                if let Event::Frame { from, epoch, frame } = event {
-                    w.change(n, |node| out = node.take_in(leased, from, epoch, frame));
-                } else {
-                    let Some(input) = self.input(w, n, event) else {
-                        continue;
-                    };
-                    relays = matches!(
-                        input,
-                        Input::Message {
-                            msg: Msg::Reply { .. },
-                            ..
-                        }
-                    );
-                    w.change(n, |node| match self.framed {
-                        true => out = node.feed(|engine, out| engine.handle(leased, input, out)),
-                        false => node.engine.handle(leased, input, &mut out),
-                    });
-                }
-                for effect in out {
-                    self.interpret(w, n, relays, effect, &mut events);
-                }
-                if self.framed && !self.slow_puts {
-                    for to in w.take_due(n) {
-                        self.send_frames(w, n, to);
+                let relays = matches!(
+                    event,
+                    Event::Message {
+                        msg: Msg::Reply { .. },
+                        ..
                     }
-                }
+                );
+                self.feed(w, n, event);
+                self.carry_out(w, n, relays, &mut events);
             }
             w.take_direct(&mut events);
             if events.is_empty() {
@@ -210,13 +182,68 @@ impl Cfg {
         }
     }
 
-    pub(super) fn input(&self, w: &mut World, n: u8, event: Event) -> Option<Input> {
-        let node = w.node(n)?;
-        let given = match event {
-            Event::Input(input) => return Some(input),
-            Event::Run(given) => given,
-            Event::Frame { .. } => unreachable!("a frame is taken in"),
+    /// Gives an event to the part of a node, or to its server.
+    fn feed(&self, w: &mut World, n: u8, event: Event) {
+        let is_leased = self.is_leased(w, n);
+        let Some(node) = w.node_mut(n) else { return };
+        let lease = match &event {
+            Event::Input(Input::Install { view, .. }) => Leased::of(view, is_leased),
+            _ => Leased::of(node.engine().view(), is_leased),
         };
+        match event {
+            Event::Input(input) => node.part.handle(lease, input),
+            Event::Call { op, again, hint } => {
+                node.part.set_hint(&KEY, hint.map(id).as_ref());
+                let call = Input::Call {
+                    token: op.into(),
+                    key: KEY.clone(),
+                    request: request(op, again),
+                    is_inside: false,
+                };
+                node.part.handle(lease, call);
+            }
+            Event::Run(given) => {
+                if let Some(outcome) = self.run(w, n, given) {
+                    self.feed(w, n, outcome);
+                }
+            }
+            Event::Message { from, epoch, msg } => {
+                let epoch = Epoch(epoch.into());
+                loose::take_in(&mut node.part, lease, &id(from), MAIN, epoch, msg);
+            }
+            Event::Frame { from, epoch, frame } => node.take_in(lease, from, epoch, frame),
+        }
+    }
+
+    /// Takes all that a part has to say. `relays`: it only passes on the answer of an owner.
+    fn carry_out(&self, w: &mut World, n: u8, relays: bool, events: &mut VecDeque<(u8, Event)>) {
+        let Some(Node { part, .. }) = w.node_mut(n) else {
+            return;
+        };
+        let effects: Vec<Effect> = from_fn(|| part.next_effect()).collect();
+        let messages = match self.framed || self.slow_puts {
+            true => from_fn(|| part.next_message()).collect(),
+            false => loose::take_out(part, &mut OpenLinks),
+        };
+        if part.next_deadline() == Deadline::Now {
+            events.push_back((n, Event::Input(Input::Heal)));
+        }
+        match (self.framed, self.slow_puts) {
+            (true, false) => self.put(w, n, Set::MAX),
+            (false, true) => part.forget_frames(),
+            (true, true) | (false, false) => {}
+        }
+        for (to, msg) in messages {
+            self.send(w, n, index(&to), &msg, events);
+        }
+        for effect in effects {
+            self.interpret(w, n, relays, effect, events);
+        }
+    }
+
+    /// The server handles a request. Returns what its part hears of that.
+    fn run(&self, w: &mut World, n: u8, given: Given) -> Option<Event> {
+        let node = w.node(n)?;
         let Given {
             gen_,
             op,
@@ -226,15 +253,23 @@ impl Cfg {
         // The server's state is what it handed over last, which is the part's.
         let own = node.own().filter(|(at, _)| u64::from(at.gen_) == gen_);
         let Some((_, mut val)) = own else {
-            return direct.then(|| asked(op, false, None));
+            return direct.then(|| asked(op));
         };
         let is_condemned = op & CONDEMNED != 0;
         let op = op & !CONDEMNED;
         let known = has(self.read_ops(), op) || has_id && val.count(op) > 0;
+        let outcome = |ran| {
+            let direct = direct.then(|| (op.into(), request(op, false)));
+            Event::Input(Input::Ran {
+                key: KEY.clone(),
+                gen_: Epoch(gen_),
+                ran,
+                direct,
+            })
+        };
         if is_condemned && !known {
             // The report of a crash tells nothing of the state: here it is no answer.
-            let (key, gen_, ran) = (KEY.clone(), Epoch(gen_), Ran::Unknown);
-            return Some(Input::Ran { key, gen_, ran });
+            return Some(outcome(Ran::Unknown));
         }
         if self.deadly && op == DEADLY && !known {
             self.die(w, n);
@@ -243,27 +278,13 @@ impl Cfg {
         if !known {
             val.add(op);
         }
-        if direct && known && self.is_leased(w, n) && node.engine.settled_at(&KEY).is_some() {
+        if direct && known && self.is_leased(w, n) && node.engine().settled_at(&KEY).is_some() {
             self.acknowledge(w, n, op, val);
             return None;
         }
         let data = (!known).then(|| val.encode());
-        let ran = Ran::Done {
-            reply: encode_reply(op, val),
-            data,
-        };
-        let (key, gen_) = (KEY.clone(), Epoch(gen_));
-        Some(if direct {
-            Input::Served {
-                token: op.into(),
-                key,
-                gen_,
-                request: request(op, false),
-                ran,
-            }
-        } else {
-            Input::Ran { key, gen_, ran }
-        })
+        let reply = encode_reply(op, val);
+        Some(outcome(Ran::Done { reply, data }))
     }
 
     /// A call ends its node. No call may do that to a third one, nor to the second one while copies are missing.
@@ -281,7 +302,42 @@ impl Cfg {
         !self.lease || has(w.views[usize::from(w.last)].members, n)
     }
 
-    pub(super) fn interpret(
+    /// A message leaves its node.
+    fn send(&self, w: &mut World, from: u8, to: u8, msg: &Msg, events: &mut VecDeque<(u8, Event)>) {
+        let Some(epoch) = w.node(from).map(Node::epoch) else {
+            return;
+        };
+        if let Msg::Done { clean, .. } = *msg {
+            w.done[usize::from(epoch)] |= bit(from);
+            if clean {
+                w.clean[usize::from(epoch)] |= bit(from);
+            }
+        }
+        let Some(content) = Content::of(msg) else {
+            return;
+        };
+        if let Content::Reply { op, val, .. } = content {
+            self.acknowledge(w, from, op, val);
+        }
+        let packet = Packet {
+            epoch,
+            from,
+            to,
+            content,
+        };
+        let at_once = match content {
+            Content::HoldAck { .. } => self.rests == 0,
+            Content::Report { .. } => !self.slow_reports,
+            _ => false,
+        };
+        if !at_once {
+            w.send(packet);
+        } else if w.node(to).is_some_and(|node| node.epoch() == epoch) {
+            events.push_back((to, packet.arrival()));
+        }
+    }
+
+    fn interpret(
         &self,
         w: &mut World,
         n: u8,
@@ -289,60 +345,13 @@ impl Cfg {
         effect: Effect,
         events: &mut VecDeque<(u8, Event)>,
     ) {
-        let Some(epoch) = w.node(n).map(Node::epoch) else {
-            return;
-        };
         match effect {
-            Effect::Send {
-                msg: Msg::Done { clean, .. },
-                ..
-            } => {
-                w.done[usize::from(epoch)] |= bit(n);
-                if clean {
-                    w.clean[usize::from(epoch)] |= bit(n);
-                }
-            }
-            Effect::Send { to, msg } => {
-                let Some(content) = Content::of(&msg) else {
-                    return;
-                };
-                let to = index(&to);
-                if let (Content::Reply { op, val, .. }, false) = (content, relays) {
-                    self.acknowledge(w, n, op, val);
-                }
-                let packet = Packet {
-                    epoch,
-                    from: n,
-                    to,
-                    content,
-                };
-                let at_once = match content {
-                    Content::HoldAck { .. } => self.rests == 0,
-                    Content::Report { .. } => !self.slow_reports,
-                    _ => false,
-                };
-                if at_once {
-                    if w.node(to).is_some_and(|node| node.epoch() == epoch) {
-                        events.push_back((to, Event::Input(packet.input())));
-                    }
-                } else {
-                    w.send(packet);
-                }
-            }
-            Effect::Copy { to, .. } => {
-                let to = index(&to);
-                if self.slow_puts {
-                    w.change(n, |node| node.due |= bit(to));
-                } else {
-                    self.put(w, n, to);
-                }
-            }
             Effect::Start { .. } | Effect::Stop { .. } => {
                 let mut gone = VecDeque::new();
                 w.change(n, |node| gone = std::mem::take(&mut node.running));
                 // What it had from clients goes to the part.
                 let direct = gone.into_iter().filter(|given| given.direct);
-                events.extend(direct.map(|given| (n, Event::Input(asked(given.op, false, None)))));
+                events.extend(direct.map(|given| (n, asked(given.op))));
             }
             Effect::Run { gen_, request, .. } => {
                 let given = Given {
@@ -372,28 +381,17 @@ impl Cfg {
             | Effect::ShowView(_)
             | Effect::WantView(_)
             | Effect::Progress(_, Progress::Sent)
-            | Effect::Quiet => {}
+            | Effect::GaveUp(_)
+            | Effect::TurnOver(_) => {}
+            // The model chooses itself when a server answers a read, when it rests, and when a view follows.
+            Effect::Readable { .. } | Effect::Stateless { .. } | Effect::Renew(_) => {}
+            Effect::Cast(_)
+            | Effect::CastsDropped(_)
+            | Effect::BackedUp { .. }
+            | Effect::NotBackedUp { .. } => unreachable!("this server calls nobody"),
             Effect::Progress(epoch, Progress::Complete) => {
                 events.push_back((n, Event::Input(Input::Calm(epoch))));
             }
-        }
-    }
-
-    /// The current state leaves for a keeper.
-    pub fn put(&self, w: &mut World, from: u8, to: u8) {
-        if self.framed {
-            return self.send_frames(w, from, to);
-        }
-        let Some(node) = w.node(from) else { return };
-        let epoch = node.epoch();
-        let copied = node.engine.copy_of(&KEY, &id(to));
-        if let Some(content) = copied.and_then(|c| Content::of(&c.to_msg(KEY.clone()))) {
-            w.send(Packet {
-                epoch,
-                from,
-                to,
-                content,
-            });
         }
     }
 
@@ -424,12 +422,11 @@ impl Cfg {
     }
 }
 
-/// A client asks a part.
-fn asked(op: u8, again: bool, hint: Option<u8>) -> Input {
-    Input::Request {
-        token: op.into(),
-        key: KEY.clone(),
-        request: request(op, again),
-        hint: hint.map(id),
+/// The part gets a request that its client gave to a server which has ended since.
+fn asked(op: u8) -> Event {
+    Event::Call {
+        op,
+        again: false,
+        hint: None,
     }
 }

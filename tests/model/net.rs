@@ -321,7 +321,7 @@ pub enum Content {
 }
 
 impl Content {
-    /// Translates a message of the machine. The model leaves some out: it keeps `Done` apart, nobody locates, and all have room.
+    /// Translates a message of a part. The model leaves some out: it keeps `Done` apart, nobody locates, and all have room.
     pub fn of(msg: &Msg) -> Option<Self> {
         Some(match msg {
             Msg::Claim { rests, .. } => Self::Claim {
@@ -410,7 +410,7 @@ impl Content {
         })
     }
 
-    /// What the machine hears.
+    /// What the part hears.
     pub fn msg(self) -> Msg {
         let key = KEY.clone();
         let data = |val: Val| {

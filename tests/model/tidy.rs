@@ -36,7 +36,7 @@ impl Cfg {
         let view = w.views[usize::from(w.last)];
         let synced = iter(view.members).all(|n| {
             w.node(n)
-                .is_some_and(|node| node.epoch() == w.last && node.engine.done_sent())
+                .is_some_and(|node| node.epoch() == w.last && node.engine().done_sent())
         });
         if w.lost & view.members == 0 && synced {
             w.lost = 0;
@@ -54,12 +54,12 @@ impl Cfg {
         for epoch in 1..=w.last {
             let members = w.views[usize::from(epoch)].members;
             let of_use = iter(members).filter_map(|n| w.node(n)).any(|node| {
-                node.epoch() < epoch || node.epoch() == epoch && !node.engine.is_complete()
+                node.epoch() < epoch || node.epoch() == epoch && !node.engine().is_complete()
             });
             if !of_use {
                 w.done[usize::from(epoch)] = 0;
             }
-            let blanks = w.living().any(|(_, node)| node.engine.has_blanks());
+            let blanks = w.living().any(|(_, node)| node.engine().has_blanks());
             if !of_use || !blanks {
                 w.clean[usize::from(epoch)] = 0;
             }
@@ -108,14 +108,14 @@ impl Cfg {
                 let counts = from.is_some_and(|from| {
                     from.epoch() <= p.epoch
                         && from.rec().is_some_and(|(rec, ..)| rec == at)
-                        && !from.engine.is_held_by(&KEY, &id(p.to))
+                        && !from.engine().is_held_by(&KEY, &id(p.to))
                 });
                 !(now && merged && !counts) || self.deletes
             }
             // Acknowledged is a version of its own: no later Hold has it again.
             Content::HoldAck { at } if rests && now => {
                 to.rec().is_some_and(|(rec, ..)| rec == at)
-                    && !to.engine.is_held_by(&KEY, &id(p.from))
+                    && !to.engine().is_held_by(&KEY, &id(p.from))
             }
             // The home that has authority asks no more, and hears no more. It keeps it until the next view.
             Content::Inquire => from.is_some_and(|from| from.epoch() == p.epoch && !knows(from)),
@@ -133,14 +133,14 @@ impl Cfg {
 
 /// Whether a home knows who has the key, without asking.
 fn knows(home: &Node) -> bool {
-    home.own().is_some() || home.engine.has_authority(&KEY)
+    home.own().is_some() || home.engine().has_authority(&KEY)
 }
 
 /// The version that `keeper` acknowledged to the owner `node`.
 fn acked(node: &Node, keeper: u8) -> Option<u8> {
     let keeper = id(keeper);
     let found = node
-        .engine
+        .engine()
         .acked_by(&KEY)
         .iter()
         .find(|(id, _)| *id == keeper);

@@ -1,4 +1,4 @@
-//! The state space: what can happen to a cluster of real machines.
+//! The state space: what can happen to a cluster of real parts.
 //!
 //! Reductions, each of which leaves out only what another path of the model has too:
 //! - the last missing `Done` is the one that matters, so one action delivers all of them ([`Action::Complete`]);
@@ -17,9 +17,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::engine::{Engine, Input};
-use statekeeper::protocol::part::Exchange;
-use statekeeper::protocol::types::{ClusterId, Epoch};
+use statekeeper::protocol::engine::{Engine, Msg};
+use statekeeper::protocol::part::{Input, Part, Settings};
+use statekeeper::protocol::types::ClusterId;
 use statekeeper::protocol::view::View;
 
 use super::frames::Frame;
@@ -80,7 +80,7 @@ pub struct Cfg {
     pub together: Set,
     /// Check the liveness closure in one state of so many; 0: never.
     pub live_every: u64,
-    /// A rule of the machines that is broken on purpose.
+    /// A rule of the parts that is broken on purpose.
     pub planted: Planted,
 }
 
@@ -152,28 +152,22 @@ pub struct Given {
     pub direct: bool,
 }
 
-/// A living node: the real machine, and what its driver has in hand.
+/// A living node: the real part, and what its driver has in hand.
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub engine: Engine,
+    pub part: Part,
     /// Requests that the server was given.
     pub running: VecDeque<Given>,
-    /// Keepers that get the current state when the connection has room.
-    pub due: Set,
-    /// The outboxes, where copies travel in frames.
-    pub exchange: Exchange,
     /// Whether it changed since its hash was computed.
     pub(super) dirty: bool,
     hash: u64,
 }
 
 impl Node {
-    fn new(engine: Engine) -> Arc<Self> {
+    fn new(part: Part) -> Arc<Self> {
         let mut node = Self {
-            engine,
+            part,
             running: VecDeque::new(),
-            due: 0,
-            exchange: Exchange::default(),
             dirty: true,
             hash: 0,
         };
@@ -183,30 +177,27 @@ impl Node {
 
     /// Computes the identity of the node's state.
     pub(super) fn seal(&mut self) {
-        self.engine.forget_history(&KEY);
-        self.due = self.due_now();
+        self.part.forget_history(&KEY);
         let mut hasher = DefaultHasher::new();
-        let mut outboxes: Vec<_> = self.exchange.outboxes().collect();
-        outboxes.sort_by_key(|(peer, _)| *peer);
-        outboxes.hash(&mut hasher);
-        self.engine.hash(&mut hasher);
+        self.part.hash(&mut hasher);
         self.running.hash(&mut hasher);
-        self.due.hash(&mut hasher);
         self.hash = hasher.finish();
         self.dirty = false;
     }
 
     /// The peers that get something when the connection has room.
-    pub(super) fn due_now(&mut self) -> Set {
-        let outboxes = self.exchange.outboxes();
-        let ready = outboxes.filter(|(_, outbox)| outbox.is_ready(true));
-        ready.fold(self.due, |due, (peer, _)| due | bit(index(peer)))
+    pub fn due(&self) -> Set {
+        self.part.ready_peers().map(|peer| bit(index(peer))).sum()
+    }
+
+    pub fn engine(&self) -> &Engine {
+        self.part.engine()
     }
 
     /// The installed epoch of the main line; 0 for a joiner that was not admitted yet.
     pub fn epoch(&self) -> u8 {
-        if self.engine.view().cluster == MAIN {
-            self.engine.epoch().0 as u8
+        if self.engine().view().cluster == MAIN {
+            self.engine().epoch().0 as u8
         } else {
             0
         }
@@ -214,20 +205,20 @@ impl Node {
 
     /// Version and state, if this node owns the key.
     pub fn own(&self) -> Option<(Version, Val)> {
-        self.engine
+        self.engine()
             .owned_state(&KEY)
             .map(|(gen_, ver, data)| (Version::of(gen_, ver), Val::decode(data)))
     }
 
     /// Whether its server can go to rest.
     pub fn may_rest(&self) -> bool {
-        let gen_ = self.engine.owns(&KEY);
-        gen_.is_some_and(|gen_| self.engine.may_rest(&KEY, gen_))
+        let gen_ = self.engine().owns(&KEY);
+        gen_.is_some_and(|gen_| self.engine().may_rest(&KEY, gen_))
     }
 
     /// Version, state and owner, if this node keeps a record; and whether it is confirmed.
     pub fn rec(&self) -> Option<(Version, Val, Option<u8>, bool)> {
-        self.engine
+        self.engine()
             .record(&KEY)
             .map(|(gen_, ver, data, owner, confirmed)| {
                 (
@@ -262,7 +253,7 @@ pub mod flags {
     pub const TWO_OWNERS: u8 = 2;
     /// I2: an answer misses something that was acknowledged before.
     pub const LOST: u8 = 4;
-    /// The machine itself says that an invariant does not hold.
+    /// The part itself says that an invariant does not hold.
     pub const BROKEN: u8 = 8;
     /// A home with authority learns of a record that it should have known.
     pub const SURPRISE: u8 = 16;
@@ -357,8 +348,22 @@ pub enum Action {
 /// Something that happens to a node within one action.
 pub(super) enum Event {
     Input(Input),
+    Call {
+        op: u8,
+        again: bool,
+        hint: Option<u8>,
+    },
     Run(Given),
-    Frame { from: u8, epoch: u8, frame: Frame },
+    Message {
+        from: u8,
+        epoch: u8,
+        msg: Msg,
+    },
+    Frame {
+        from: u8,
+        epoch: u8,
+        frame: Frame,
+    },
 }
 
 impl Cfg {
@@ -376,9 +381,14 @@ impl Cfg {
             } else {
                 View::alone(ClusterId(100 + u64::from(n)), member.clone())
             };
-            let mut engine = Engine::new(member.id, view, self.backups as usize, 100, u16::from(n));
-            engine.plant(self.planted);
-            Node::new(engine)
+            let settings = Settings {
+                index: n.into(),
+                backups: self.backups as usize,
+                waiting_max: 100,
+                planted: self.planted,
+                ..Settings::default()
+            };
+            Node::new(Part::new(member.id, view, settings))
         };
         World {
             views,
@@ -412,11 +422,15 @@ impl Cfg {
 }
 
 impl Packet {
-    pub fn input(self) -> Input {
-        Input::Message {
-            from: id(self.from),
-            epoch: Epoch(self.epoch.into()),
-            msg: self.content.msg(),
+    pub(super) fn arrival(self) -> Event {
+        let Self { epoch, from, .. } = self;
+        match self.content {
+            Content::Frame(frame) => Event::Frame { from, epoch, frame },
+            content => Event::Message {
+                from,
+                epoch,
+                msg: content.msg(),
+            },
         }
     }
 }
@@ -431,11 +445,16 @@ impl World {
         (0..NODES as u8).filter_map(|n| self.node(n).map(|node| (n, node)))
     }
 
+    /// The node, if it lives, to change it.
+    pub(super) fn node_mut(&mut self, n: u8) -> Option<&mut Node> {
+        let node = Arc::make_mut(self.nodes[usize::from(n)].as_mut()?);
+        node.dirty = true;
+        Some(node)
+    }
+
     pub(super) fn change(&mut self, n: u8, change: impl FnOnce(&mut Node)) {
-        if let Some(node) = &mut self.nodes[usize::from(n)] {
-            let node = Arc::make_mut(node);
+        if let Some(node) = self.node_mut(n) {
             change(node);
-            node.dirty = true;
         }
     }
 
@@ -450,16 +469,6 @@ impl World {
         }
     }
 
-    /// The keepers whose Put has room now.
-    pub fn take_due(&mut self, n: u8) -> Vec<u8> {
-        let mut due = 0;
-        self.change(n, |node| {
-            due = node.due_now();
-            node.due = 0;
-        });
-        iter(due).collect()
-    }
-
     /// Takes out of the net what arrives at once, and what never will.
     pub(super) fn take_direct(&mut self, events: &mut VecDeque<(u8, Event)>) {
         for p in std::mem::take(&mut self.net) {
@@ -469,9 +478,7 @@ impl World {
             );
             match self.node(p.to).map(Node::epoch) {
                 _ if !direct => self.net.push(p),
-                Some(epoch) if epoch == p.epoch => {
-                    events.push_back((p.to, Event::Input(p.input())))
-                }
+                Some(epoch) if epoch == p.epoch => events.push_back((p.to, p.arrival())),
                 Some(epoch) if epoch < p.epoch => self.net.push(p),
                 Some(_) | None => {}
             }

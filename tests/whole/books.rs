@@ -64,7 +64,7 @@ impl World {
         let Some(node) = self.nodes[at].as_deref() else {
             return;
         };
-        let view = node.engine.view();
+        let view = node.engine().view();
         let me = node.members.me().id.clone();
         let acker = self
             .books
@@ -122,11 +122,11 @@ impl World {
                 }
             }
             let copies = node
-                .engine
+                .engine()
                 .owned_state(&key())
                 .map(|(_, _, d)| &d[..])
                 .into_iter();
-            for data in copies.chain(node.engine.record(&key()).map(|(_, _, d, ..)| d)) {
+            for data in copies.chain(node.engine().record(&key()).map(|(_, _, d, ..)| d)) {
                 if (1..data.len()).any(|i| data[..i].contains(&data[i])) {
                     violated.push(checks::I3);
                 }
@@ -141,11 +141,11 @@ impl World {
         let survives = |op: &u8| {
             self.living().any(|(_, n)| {
                 let own = n
-                    .engine
+                    .engine()
                     .owned_state(&key())
                     .is_some_and(|(_, _, d)| d.contains(op));
                 own || n
-                    .engine
+                    .engine()
                     .record(&key())
                     .is_some_and(|(_, _, d, ..)| d.contains(op))
             })

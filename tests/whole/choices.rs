@@ -112,7 +112,7 @@ impl World {
     fn is_synced(&self, count: usize) -> bool {
         let is = |n: &Node| {
             n.members.view().members.len() == count
-                && n.engine.is_complete()
+                && n.engine().is_complete()
                 && n.members.leased_until() > self.now
         };
         self.living().filter(|(_, n)| is(n)).count() == count
@@ -184,8 +184,8 @@ impl Model for Cfg {
             }
             if b.rests > 0 {
                 let idle = |(p, n): (Place, &Node)| {
-                    let gen_ = n.engine.owns(&key())?;
-                    n.engine.may_rest(&key(), gen_).then_some(Action::Rest(p))
+                    let gen_ = n.engine().owns(&key())?;
+                    n.engine().may_rest(&key(), gen_).then_some(Action::Rest(p))
                 };
                 acts.extend(w.living().filter_map(idle));
             }

@@ -1,14 +1,17 @@
 //! The driver of the machines: it feeds them, plays their servers, and carries out their effects, as the program does.
 
 use std::collections::VecDeque;
+use std::iter::from_fn;
 use std::sync::Arc;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{self, Engine, Progress, Ran, Request};
+use statekeeper::protocol::engine::{Engine, Msg, Progress, Ran, Request};
 use statekeeper::protocol::members::{self, Members, Memory, Status};
+use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Part, Settings};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
 use super::world::*;
+use crate::model::loose;
 
 impl Cfg {
     /// A process starts, alone.
@@ -29,12 +32,17 @@ impl Cfg {
                 .extend((0..PLACES).map(|place| member(place, 0)));
         }
         let members = members.with_memory(&memory);
-        let mut node = Node {
-            engine: Engine::new(me.id.clone(), members.view().clone(), 1, 100, 1),
+        let settings = Settings {
+            index: 1,
+            waiting_max: 100,
+            planted: self.planted,
+            ..Settings::default()
+        };
+        let node = Node {
+            part: Part::new(me.id, members.view().clone(), settings),
             members,
             asked: Default::default(),
         };
-        node.engine.plant(self.planted);
         w.nodes[at] = Some(Arc::new(node));
         self.members(w, at, members::Input::Tick);
     }
@@ -122,102 +130,31 @@ impl Cfg {
         w.post(&me.id, true, Item::Dissolve(view));
     }
 
-    /// A step of the part, and of its server, which handles each request at once.
-    pub fn part(&self, w: &mut World, at: Place, input: engine::Input) {
-        let mut given = VecDeque::new();
-        self.part_step(w, at, input, &mut given);
-        while let Some((gen_, request)) = given.pop_front() {
-            if let Some(ran) = w.node(at).and_then(|n| run(&n.engine, gen_, &request)) {
-                let ran = engine::Input::Ran {
+    /// Gives the part one input.
+    pub fn part(&self, w: &mut World, at: Place, input: Input) {
+        self.drive(w, at, false, |part, lease| part.handle(lease, input));
+    }
+
+    /// A step of the part, and of its server, which handles each request at once. `relays`: the part passes on the answer of an owner.
+    fn drive(&self, w: &mut World, at: Place, relays: bool, step: impl FnOnce(&mut Part, Leased)) {
+        let mut given = VecDeque::from(w.step_part(at, relays, step));
+        while let Some(node) = w.node(at) {
+            let input = if let Some((gen_, request)) = given.pop_front() {
+                let Some(ran) = run(node.engine(), gen_, &request) else {
+                    continue;
+                };
+                Input::Ran {
                     key: key(),
                     gen_,
                     ran,
-                };
-                self.part_step(w, at, ran, &mut given);
-            }
-        }
-    }
-
-    fn part_step(
-        &self,
-        w: &mut World,
-        at: Place,
-        input: engine::Input,
-        given: &mut VecDeque<(Epoch, Request)>,
-    ) {
-        let now = w.now;
-        let Some(node) = w.nodes[at].as_mut().map(Arc::make_mut) else {
-            return;
-        };
-        let relays = matches!(
-            &input,
-            engine::Input::Message {
-                msg: engine::Msg::Reply { .. },
-                ..
-            }
-        );
-        let line = node.engine.view().cluster;
-        let leased = node.members.leased_until() > now && node.members.view().cluster == line;
-        let mut out = Vec::new();
-        node.engine.handle(leased, input, &mut out);
-        let (me, epoch) = (node.members.me().id.clone(), node.engine.epoch());
-        for effect in out {
-            match effect {
-                engine::Effect::Send { to, msg } => {
-                    if let (engine::Msg::Reply { answer, .. }, false) = (&msg, relays) {
-                        w.answered(at, answer);
-                    }
-                    w.send(&me, &to, true, Item::Part(line, epoch, msg));
+                    direct: None,
                 }
-                engine::Effect::Copy { to, key, .. } => {
-                    let copied = w.node(at).and_then(|n| n.engine.copy_of(&key, &to));
-                    if let Some(msg) = copied.map(|copied| copied.to_msg(key.clone())) {
-                        w.send(&me, &to, true, Item::Part(line, epoch, msg));
-                    }
-                }
-                engine::Effect::Run { gen_, request, .. } => given.push_back((gen_, request)),
-                engine::Effect::Answer { token, answer } => {
-                    if !relays {
-                        w.answered(at, &answer);
-                    }
-                    w.client_hears(at, token, &answer);
-                }
-                engine::Effect::ShowView(peer) => {
-                    let view = w.node(at).map(|n| n.engine.view().clone());
-                    if let Some(view) = view.filter(|v| v.members.len() > 1) {
-                        w.send(
-                            &me,
-                            &peer,
-                            false,
-                            Item::Control(members::Msg::ViewIs {
-                                view,
-                                asked: Epoch(0),
-                            }),
-                        );
-                    }
-                }
-                engine::Effect::WantView(peer) => {
-                    w.send(
-                        &me,
-                        &peer,
-                        false,
-                        Item::Control(members::Msg::ViewWanted { epoch: Epoch(0) }),
-                    );
-                }
-                engine::Effect::Progress(epoch, progress) => {
-                    let complete = progress == Progress::Complete;
-                    w.post(&me, false, Item::Progress(epoch, complete));
-                }
-                engine::Effect::Broken(_) | engine::Effect::Refused { .. } => {
-                    w.books.violated.insert(checks::UNBROKEN);
-                }
-                engine::Effect::Start { .. }
-                | engine::Effect::Stop { .. }
-                | engine::Effect::Found { .. }
-                | engine::Effect::Changed(_)
-                | engine::Effect::Listed { .. }
-                | engine::Effect::Quiet => {}
-            }
+            } else if node.part.next_deadline() == Deadline::Now {
+                Input::Heal
+            } else {
+                return;
+            };
+            given.extend(w.step_part(at, false, |part, lease| part.handle(lease, input)));
         }
     }
 
@@ -235,7 +172,7 @@ impl Cfg {
                     let connect = members::Input::Connect { peer: id, token: 0 };
                     self.members(w, at, connect);
                 }
-                self.part(w, at, engine::Input::Linked);
+                self.part(w, at, Input::LinkUp);
             }
             Item::Down { refused } => {
                 self.members(
@@ -249,29 +186,24 @@ impl Cfg {
             }
             Item::Control(msg) => self.members(w, at, members::Input::Message { from, msg }),
             Item::Part(cluster, epoch, msg) => {
-                // A frame of another line of views is dropped; its sender sends it again.
-                if w.node(at)
-                    .is_some_and(|n| n.engine.view().cluster == cluster)
-                {
-                    self.part(w, at, engine::Input::Message { from, epoch, msg });
-                }
+                let relays = matches!(msg, Msg::Reply { .. });
+                self.drive(w, at, relays, |part, lease| {
+                    loose::take_in(part, lease, &from, cluster, epoch, msg);
+                });
             }
-            Item::Install(view) => self.part(w, at, engine::Input::Install(view)),
+            Item::Install(view) => {
+                let left = Vec::new();
+                self.part(w, at, Input::Install { view, left });
+            }
             Item::Dissolve(view) => {
-                let Some(node) = w.nodes[at].as_mut().map(Arc::make_mut) else {
-                    return;
-                };
-                node.engine = Engine::new(lane.to.clone(), view, 1, 100, 1);
-                node.engine.plant(self.planted);
-                for op in std::mem::take(&mut node.asked).into_values() {
-                    w.books.open.entry(op).and_modify(|(at, _)| *at = None);
-                }
+                let me = lane.to.clone();
+                self.part(w, at, Input::Dissolve { me, view });
             }
-            Item::Leased => self.part(w, at, engine::Input::Leased),
+            Item::Leased => self.part(w, at, Input::Leased),
             Item::Progress(epoch, complete) => {
                 self.members(w, at, members::Input::Synced { epoch, complete });
                 if complete {
-                    self.part(w, at, engine::Input::Calm(epoch));
+                    self.part(w, at, Input::Calm(epoch));
                 }
             }
         }
@@ -286,10 +218,11 @@ impl Cfg {
         w.cut = w.cut.filter(|(_, until)| *until > w.now);
         for at in 0..PLACES {
             self.members(w, at, members::Input::Tick);
-            self.part(w, at, engine::Input::Tick);
+            // Only timers need the time of day, and this server sets none.
+            self.part(w, at, Input::Tick { now_ms: 0 });
             let status = w.node(at).map(|n| n.members.status(w.now));
             if matches!(status, Some(Status::Alone | Status::Suspended)) {
-                self.part(w, at, engine::Input::Refuse);
+                self.part(w, at, Input::Refuse);
             }
         }
         // Clients whose request came to nothing ask the next node.
@@ -311,14 +244,22 @@ impl Cfg {
     /// Nobody asks the server of a node for a while.
     pub fn rest(&self, w: &mut World, at: Place) {
         let Some(node) = w.node(at) else { return };
-        let (view, me) = (node.engine.view(), &node.members.me().id);
+        let (view, me) = (node.engine().view(), &node.members.me().id);
         // All that it answered is answered: another node may be next.
         let (of, me) = ((view.cluster, view.epoch), me.clone());
-        if let Some(gen_) = node.engine.owns(&key()) {
+        if let Some(gen_) = node.engine().owns(&key()) {
             if w.books.ackers.get(&of) == Some(&me) {
                 w.books.ackers.remove(&of);
             }
-            self.part(w, at, engine::Input::Rest { key: key(), gen_ });
+            self.part(
+                w,
+                at,
+                Input::Rest {
+                    key: key(),
+                    gen_,
+                    words: None,
+                },
+            );
         }
     }
 
@@ -339,11 +280,11 @@ impl Cfg {
         self.part(
             w,
             at,
-            engine::Input::Request {
+            Input::Call {
                 token,
                 key: key(),
                 request,
-                hint: None,
+                is_inside: false,
             },
         );
     }
@@ -364,6 +305,79 @@ fn run(engine: &Engine, gen_: Epoch, request: &Request) -> Option<Ran> {
 }
 
 impl World {
+    /// Lets a part take a step, sends its messages, and carries out its effects. Returns the requests for its server.
+    fn step_part(
+        &mut self,
+        at: Place,
+        relays: bool,
+        step: impl FnOnce(&mut Part, Leased),
+    ) -> Vec<(Epoch, Request)> {
+        let mut given = Vec::new();
+        let Some(Node { members, part, .. }) = self.nodes[at].as_mut().map(Arc::make_mut) else {
+            return given;
+        };
+        step(
+            part,
+            Leased::of(members.view(), members.leased_until() > self.now),
+        );
+        // The age of a hint would keep states apart. `model_part.rs` checks the hints that a part learns.
+        part.set_hint(&key(), None);
+        let (me, view) = (members.me().id.clone(), part.engine().view());
+        let (line, epoch) = (view.cluster, view.epoch);
+        let effects: Vec<Effect> = from_fn(|| part.next_effect()).collect();
+        for (to, msg) in loose::take_out(part, &mut OpenLinks) {
+            if let Msg::Reply { answer, .. } = &msg {
+                self.answered(at, answer);
+            }
+            self.send(&me, &to, true, Item::Part(line, epoch, msg));
+        }
+        for effect in effects {
+            match effect {
+                Effect::Run { gen_, request, .. } => given.push((gen_, request)),
+                Effect::Answer { token, answer } => {
+                    if !relays {
+                        self.answered(at, &answer);
+                    }
+                    self.client_hears(at, token, &answer);
+                }
+                Effect::ShowView(peer) => {
+                    let view = self.node(at).map(|n| n.engine().view().clone());
+                    if let Some(view) = view.filter(|v| v.members.len() > 1) {
+                        let asked = Epoch(0);
+                        let msg = members::Msg::ViewIs { view, asked };
+                        self.send(&me, &peer, false, Item::Control(msg));
+                    }
+                }
+                Effect::WantView(peer) => {
+                    let msg = members::Msg::ViewWanted { epoch: Epoch(0) };
+                    self.send(&me, &peer, false, Item::Control(msg));
+                }
+                Effect::Progress(epoch, progress) => {
+                    let complete = progress == Progress::Complete;
+                    self.post(&me, false, Item::Progress(epoch, complete));
+                }
+                Effect::Broken(_) | Effect::Refused { .. } => {
+                    self.books.violated.insert(checks::UNBROKEN);
+                }
+                Effect::Start { .. }
+                | Effect::Stop { .. }
+                | Effect::Readable { .. }
+                | Effect::Stateless { .. }
+                | Effect::Found { .. }
+                | Effect::Changed(_)
+                | Effect::Listed { .. }
+                | Effect::GaveUp(_)
+                | Effect::Renew(_)
+                | Effect::TurnOver(_) => {}
+                Effect::Cast(_)
+                | Effect::CastsDropped(_)
+                | Effect::BackedUp { .. }
+                | Effect::NotBackedUp { .. } => unreachable!("this server calls nobody"),
+            }
+        }
+        given
+    }
+
     /// Connects two nodes, unless they are.
     pub fn connect(&mut self, a: Place, b: Place) {
         let (Some(x), Some(y)) = (self.node(a), self.node(b)) else {

@@ -1,11 +1,11 @@
-//! The whole protocol of a few nodes, model-checked as it runs: real `Members` and `Engine` machines, coupled as the
+//! The whole protocol of a few nodes, model-checked as it runs: real `Members` and `Part`s, coupled as the
 //! program couples them; connections, clocks, clients and the adversary are abstract.
 //!
 //! ```text
 //!   adversary ── crash, cut, hold, connect, forget … ──▶ world: one clock, one queue of envelopes
 //!                                                          │ to the front one's receiver
-//!   clients ──────Request──▶ ┌───────────────────────────┐ ▼
-//!   server ◀───Run, Ran─────▶ │ Engine ◀─Install─ Members  │ × 3 ──▶ envelopes
+//!   clients ─────────Call──▶ ┌───────────────────────────┐ ▼
+//!   server ◀───Run, Ran────▶ │ Part  ◀─Install─ Members  │ × 3 ──▶ envelopes
 //!                            │       ──Synced──▶         │
 //!                            └───────────────────────────┘
 //! ```

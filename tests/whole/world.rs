@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{self, Engine};
 use statekeeper::protocol::members::{self, Members, Memory, Timings};
+use statekeeper::protocol::part::Part;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, Millis, NodeId, NodeName};
 use statekeeper::protocol::view::View;
 
@@ -74,9 +75,15 @@ pub fn place_of(name: &NodeName) -> Place {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     pub members: Members,
-    pub engine: Engine,
+    pub part: Part,
     /// The part's requests of clients here, by token: which operation.
     pub asked: BTreeMap<u64, u8>,
+}
+
+impl Node {
+    pub fn engine(&self) -> &Engine {
+        self.part.engine()
+    }
 }
 
 /// From one life to another; membership and parts have lanes of their own. Within a node, from itself.
@@ -222,15 +229,15 @@ impl World {
             && views.all(|other| other == view)
             && self.living().all(|(_, n)| {
                 n.members.leased_until() > self.now
-                    && n.engine.view() == view
-                    && n.engine.is_complete()
+                    && n.engine().view() == view
+                    && n.engine().is_complete()
             })
     }
 
     /// A state in one line, for a trace.
     pub fn line(&self) -> String {
         let node = |(_, n): (Place, &Node)| {
-            let (view, engine) = (n.members.view(), &n.engine);
+            let (view, engine) = (n.members.view(), n.engine());
             format!(
                 "{} {}/{} {:?} own {:?} rec {:?}",
                 n.members.me().id,

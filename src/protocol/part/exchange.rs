@@ -133,4 +133,18 @@ impl Exchange {
         let outboxes = self.outboxes.iter();
         outboxes.flat_map(|(peer, outbox)| outbox.answers().map(move |msg| (peer, msg)))
     }
+
+    pub(super) fn next_message(&mut self) -> Option<(NodeId, Msg)> {
+        let mut outboxes = self.outboxes.iter_mut();
+        outboxes.find_map(|(peer, outbox)| outbox.next_message().map(|msg| (peer.clone(), msg)))
+    }
+
+    /// For models: lets each outbox `forget` something, and drops those that are like new then.
+    pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
+        self.at = 0;
+        self.outboxes.retain_mut(|(_, outbox)| {
+            forget(outbox);
+            *outbox != Outbox::default()
+        });
+    }
 }

@@ -329,6 +329,28 @@ impl Outbox {
     }
 }
 
+/// What only models need.
+impl Outbox {
+    /// The next answer or request, even if a frame is in flight.
+    pub(super) fn next_message(&mut self) -> Option<Msg> {
+        self.next_answer().or_else(|| self.next_request())
+    }
+
+    /// Counts ticks until we give up the frame in flight. Returns whether there was one.
+    pub(super) fn give_up(&mut self) -> bool {
+        (0..WAITED_MAX).any(|_| self.tick())
+    }
+
+    /// Forgets the frames that were sent, and which copies would come first in the next one.
+    pub(super) fn forget_frames(&mut self) {
+        self.number = 0;
+        self.flights.clear();
+        while let Some(key) = self.heals.pop() {
+            self.puts.push(&key);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::super::engine::Request;

@@ -1,0 +1,45 @@
+//! Loose messages: a model splits the frames of a part, and delivers each message as a frame of its own.
+//!
+//! Such a frame has no number, so nobody acknowledges it. Its receiver answers a copy with a `PutAck` or a `HoldAck` instead.
+
+use std::convert::Infallible;
+
+use statekeeper::protocol::engine::Msg;
+use statekeeper::protocol::part::{Arrived, Head, Leased, Links, Part, Read};
+use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
+
+/// Takes all frames for which the links have room. Returns their messages, each with its receiver.
+pub fn take_out(part: &mut Part, links: &mut impl Links) -> Vec<(NodeId, Msg)> {
+    let (mut all, mut frame) = (Vec::new(), Vec::<Msg>::new());
+    while let Some((to, _)) = part.next_frame(links, &mut frame) {
+        all.extend(frame.drain(..).map(|msg| (to.clone(), msg)));
+    }
+    part.forget_frames();
+    all
+}
+
+/// Gives the part one message.
+pub fn take_in(
+    part: &mut Part,
+    lease: Leased,
+    from: &NodeId,
+    cluster: ClusterId,
+    epoch: Epoch,
+    msg: Msg,
+) {
+    let head = Head {
+        epoch,
+        number: 0,
+        taken: None,
+    };
+    let messages = [Ok::<_, Infallible>(Read::Other(msg))];
+    let Ok(()) = part.take_in(
+        lease,
+        Arrived {
+            from,
+            cluster,
+            head,
+            messages,
+        },
+    );
+}

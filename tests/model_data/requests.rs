@@ -1,0 +1,238 @@
+//! Requests under one loss: retries, several versions at once, frames, direct calls, reads, frontends and hints.
+
+use super::*;
+
+#[test]
+fn three_members_and_a_retry() {
+    holds(
+        &Cfg {
+            clients: 1,
+            retries: 1,
+            live_every: 1,
+            ..THREE
+        },
+        16_956,
+    );
+}
+
+#[test]
+fn three_members_and_two_clients() {
+    holds(
+        &Cfg {
+            live_every: 8,
+            ..THREE
+        },
+        27_977,
+    );
+}
+
+#[test]
+fn several_versions_under_way() {
+    holds(
+        &Cfg {
+            slow_server: true,
+            ..THREE
+        },
+        55_387,
+    );
+    holds(
+        &Cfg {
+            slow_puts: true,
+            ..THREE
+        },
+        26_194,
+    );
+    holds(
+        &Cfg {
+            slow_server: true,
+            slow_puts: true,
+            crashes: 0,
+            ..THREE
+        },
+        57_031,
+    );
+}
+
+/// The outboxes and the frames of the program, with acknowledgements that come when the frame was given up.
+#[test]
+fn copies_in_frames() {
+    let table = [
+        (
+            Cfg {
+                framed: true,
+                clients: 1,
+                retries: 1,
+                live_every: 8,
+                ..THREE
+            },
+            39_357,
+        ),
+        (
+            Cfg {
+                framed: true,
+                slow_server: true,
+                ..THREE
+            },
+            133_956,
+        ),
+        (
+            Cfg {
+                framed: true,
+                slow_puts: true,
+                ..THREE
+            },
+            97_513,
+        ),
+        (
+            Cfg {
+                framed: true,
+                give_ups: 1,
+                clients: 1,
+                ops: 2,
+                ..THREE
+            },
+            53_294,
+        ),
+        (
+            Cfg {
+                framed: true,
+                clients: 1,
+                crashes: 0,
+                ..joined_by(0)
+            },
+            371_378,
+        ),
+        (
+            Cfg {
+                framed: true,
+                ops: 2,
+                crashes: 1,
+                evicts: 1,
+                live_every: 16,
+                ..RESTED
+            },
+            210_764,
+        ),
+    ];
+    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+}
+
+#[test]
+fn requests_that_go_past_the_part() {
+    holds(
+        &Cfg {
+            direct: true,
+            slow_server: true,
+            ..THREE
+        },
+        56_345,
+    );
+    holds(
+        &Cfg {
+            direct: true,
+            slow_puts: true,
+            clients: 1,
+            retries: 1,
+            ..THREE
+        },
+        13_676,
+    );
+    holds(
+        &Cfg {
+            direct: true,
+            slow_puts: true,
+            reads: true,
+            lease: true,
+            ops: 2,
+            crashes: 0,
+            ..THREE
+        },
+        229_523,
+    );
+}
+
+#[test]
+fn reads_under_a_lease() {
+    holds(
+        &Cfg {
+            ops: 2,
+            reads: true,
+            lease: true,
+            crashes: 0,
+            ..THREE
+        },
+        145_010,
+    );
+}
+
+/// Once the home hosts the server type, and once it does not.
+#[test]
+fn nodes_that_host_nothing_pass_requests_on() {
+    for (frontend, states) in [(0, 22_716), (2, 21_359)] {
+        holds(
+            &Cfg {
+                frontends: set(&[frontend]),
+                clients: 1,
+                retries: 1,
+                live_every: 1,
+                ..THREE
+            },
+            states,
+        );
+    }
+}
+
+/// Whoever was the owner a moment ago, or never: a request that goes there first is answered once, and with the truth.
+#[test]
+fn a_hint_may_be_wrong() {
+    let table = [
+        (
+            Cfg {
+                clients: 1,
+                retries: 1,
+                hints: true,
+                live_every: 1,
+                ..THREE
+            },
+            69_206,
+        ),
+        (
+            Cfg {
+                hints: true,
+                crashes: 0,
+                ..THREE
+            },
+            51_024,
+        ),
+        (
+            Cfg {
+                hints: true,
+                ops: 2,
+                ..RESTED
+            },
+            5_265,
+        ),
+        (
+            Cfg {
+                hints: true,
+                clients: 1,
+                crashes: 0,
+                evicts: 0,
+                ..joined_by(0)
+            },
+            2_711,
+        ),
+        (
+            Cfg {
+                hints: true,
+                clients: 1,
+                crashes: 0,
+                leaves: 1,
+                evicts: 0,
+                ..THREE
+            },
+            7_494,
+        ),
+    ];
+    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+}

@@ -1,0 +1,130 @@
+//! Servers that go to rest, and deleted ones.
+
+use super::*;
+
+#[test]
+fn a_server_at_rest_is_asked_again() {
+    holds(
+        &Cfg {
+            retries: 1,
+            ..RESTED
+        },
+        3_407,
+    );
+    holds(
+        &Cfg {
+            ops: 2,
+            slow_server: true,
+            slow_puts: true,
+            ..RESTED
+        },
+        7_242,
+    );
+    holds(
+        &Cfg {
+            clients: 2,
+            reads: true,
+            lease: true,
+            ..RESTED
+        },
+        5_207,
+    );
+}
+
+#[test]
+fn a_server_goes_to_rest_twice_in_one_epoch() {
+    holds(
+        &Cfg {
+            rests: 2,
+            ops: 2,
+            live_every: 4,
+            ..RESTED
+        },
+        15_968,
+    );
+}
+
+#[test]
+fn a_server_goes_to_rest_beside_a_loss() {
+    holds(
+        &Cfg {
+            ops: 2,
+            crashes: 1,
+            evicts: 1,
+            live_every: 4,
+            ..RESTED
+        },
+        78_031,
+    );
+    holds(
+        &Cfg {
+            retries: 1,
+            evicts: 1,
+            live_every: 16,
+            ..RESTED
+        },
+        55_115,
+    );
+}
+
+#[test]
+fn a_server_with_two_backups_goes_to_rest() {
+    holds(
+        &Cfg {
+            backups: 2,
+            init: set(&[0, 1, 2, 3]),
+            crashes: 1,
+            ..RESTED
+        },
+        2_471,
+    );
+}
+
+#[test]
+fn a_server_goes_to_rest_beside_a_join_or_a_leave() {
+    holds(
+        &Cfg {
+            live_every: 1,
+            init: joined_by(0).init,
+            joiners: set(&[0]),
+            joins: 1,
+            ..RESTED
+        },
+        3_823,
+    );
+    holds(
+        &Cfg {
+            ops: 2,
+            leaves: 1,
+            live_every: 16,
+            ..RESTED
+        },
+        135_994,
+    );
+}
+
+/// It rests like any other, and two views later nothing is left of it.
+#[test]
+fn a_deleted_server_is_forgotten() {
+    const DELETED: Cfg = Cfg {
+        ops: 2,
+        deletes: true,
+        live_every: 16,
+        ..RESTED
+    };
+    holds(
+        &Cfg {
+            leaves: 1,
+            ..DELETED
+        },
+        227_108,
+    );
+    holds(
+        &Cfg {
+            crashes: 1,
+            evicts: 1,
+            ..DELETED
+        },
+        91_807,
+    );
+}
