@@ -11,6 +11,7 @@ mod model;
 mod model_data;
 mod model_ids;
 mod model_lease;
+mod model_part;
 mod model_views;
 mod model_whole;
 mod sim;

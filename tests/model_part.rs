@@ -1,0 +1,290 @@
+//! The rules that a part has around its engine, model-checked: casts, timers, watchers, and the hints that it learns.
+//!
+//! ```text
+//!   views ──────────Install──▶ ┌──────────┐ ──next_frame──▶ links: whole frames, in order,
+//!   clients, watchers ─Call──▶ │ Part × 3 │ ◀──take_in───── each link at any speed
+//!   server with a Backup ◀───▶ └──────────┘ ──Cast────────▶ another server, which only listens
+//! ```
+//!
+//! The parts run as in the program: the model splits no frame, and wipes nothing from them. So it can afford only one key and one new
+//! view. `model_data.rs` has more views, and messages that are lost, repeated or overtaken.
+//!
+//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first ones.
+
+#![allow(unreachable_pub, reason = "modules of one test")]
+
+mod checks;
+mod node;
+mod server;
+mod world;
+
+use std::time::Instant;
+
+use statekeeper::protocol::defect::Planted;
+use stateright::{Checker, HasDiscoveries, Model};
+
+use crate::support::depth::at_depth;
+use checks::*;
+use server::Call::{Add, AddAndCast, AddAndSetTimer, Tell};
+use world::Cfg;
+use world::Fate::{Crash, Evict, Join, Leave};
+
+/// Three members, to which nothing happens.
+const CALM: Cfg = Cfg {
+    calls: &[],
+    overlap: true,
+    fates: &[],
+    watchers: 0,
+    rests: 0,
+    kills: 0,
+    lapses: 0,
+    ticks: 0,
+    planted: Planted::NONE,
+};
+
+const CASTS: Cfg = Cfg {
+    calls: &[AddAndCast, AddAndCast],
+    ..CALM
+};
+
+const HANDLER: Cfg = Cfg {
+    calls: &[Add, Tell],
+    ..CALM
+};
+
+const TIMER: Cfg = Cfg {
+    calls: &[AddAndSetTimer],
+    ticks: 2,
+    ..CALM
+};
+
+const WATCHED: Cfg = Cfg {
+    calls: &[Add],
+    watchers: 1,
+    ..CALM
+};
+
+/// The first call makes an owner, the second one teaches a hint, and the third one finds it.
+const HINTED: Cfg = Cfg {
+    calls: &[Add, Add, Add],
+    overlap: false,
+    ..CALM
+};
+
+/// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
+const STEPS: usize = 6;
+
+/// Whether all states are visited.
+fn is_complete() -> bool {
+    at_depth(false, true, true)
+}
+
+/// Visits the states, or stops at the first violation of one of these invariants.
+fn explore(cfg: Cfg, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
+    let start = Instant::now();
+    let checker = cfg
+        .checker()
+        .threads(1)
+        .target_max_depth(if is_complete() { usize::MAX } else { STEPS })
+        .finish_when(HasDiscoveries::AnyOf(invariants.iter().copied().collect()))
+        .spawn_dfs()
+        .join();
+    let (states, seconds) = (checker.unique_state_count(), start.elapsed().as_secs_f32());
+    println!("{states} states, {seconds:.1} s: {cfg:?}");
+    checker
+}
+
+/// Every state keeps every invariant, these cases occur, and there are exactly so many states.
+fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
+    let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
+    let checker = explore(cfg, &invariants);
+    let mut found = checker.discoveries();
+    for invariant in invariants {
+        if let Some(path) = found.remove(invariant) {
+            println!("{:?}", path.last_state());
+            panic!("violated: {invariant}, by {:?}", path.into_actions());
+        }
+    }
+    if !is_complete() {
+        return;
+    }
+    for case in cases {
+        assert!(found.contains_key(case), "this never happens: {case}");
+    }
+    assert_eq!(
+        checker.unique_state_count(),
+        states,
+        "the number of states changed"
+    );
+}
+
+#[test]
+fn a_cast_tells_only_of_a_change_that_survives_its_node() {
+    let cases = [CAST_OUTLIVES, CAST_DROPPED];
+    let crash = Cfg {
+        fates: &[Crash],
+        ..CASTS
+    };
+    holds(crash, &cases, 19_148);
+    let alive = Cfg {
+        calls: &[AddAndCast],
+        fates: &[Evict, Leave],
+        ..CALM
+    };
+    holds(alive, &cases, 3_957);
+}
+
+#[test]
+fn casts_leave_in_order_beside_a_rest_a_kill_and_a_lapse_of_the_lease() {
+    let cfg = Cfg {
+        rests: 1,
+        kills: 1,
+        lapses: 1,
+        ..CASTS
+    };
+    holds(cfg, &[], 6_966);
+}
+
+#[test]
+fn a_handler_calls_another_server_only_with_a_state_that_survives() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HANDLER
+    };
+    holds(crash, &[HANDLER_WAITS], 14_429);
+    let kill = Cfg {
+        kills: 1,
+        lapses: 1,
+        ..HANDLER
+    };
+    holds(kill, &[HANDLER_WAITS], 1_833);
+}
+
+#[test]
+fn a_handler_stops_waiting_when_its_server_moves() {
+    let cfg = Cfg {
+        fates: &[Leave],
+        ..HANDLER
+    };
+    holds(cfg, &[HANDLER_LEAVES], 19_402);
+}
+
+#[test]
+fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..TIMER
+    };
+    holds(crash, &[RINGS_TWICE, RINGS_AS_SUSPECT], 16_163);
+    let join = Cfg {
+        fates: &[Join],
+        ticks: 1,
+        ..TIMER
+    };
+    holds(join, &[], 1_368);
+}
+
+#[test]
+fn a_timer_wakes_a_server_that_rests_or_was_killed() {
+    let cfg = Cfg {
+        rests: 1,
+        kills: 1,
+        ..TIMER
+    };
+    holds(cfg, &[RINGS_TWICE, RINGS_AT_REST], 1_042);
+}
+
+#[test]
+fn a_watcher_hears_of_the_last_change_without_polling() {
+    let two_changes = Cfg {
+        calls: &[Add, Add],
+        rests: 1,
+        ..WATCHED
+    };
+    holds(two_changes, &[TOLD_AFAR], 20_897);
+    let two_watchers = Cfg {
+        watchers: 2,
+        ..WATCHED
+    };
+    holds(two_watchers, &[TOLD_AFAR], 2_840);
+}
+
+#[test]
+fn a_watcher_follows_its_server_to_another_node() {
+    let cfg = Cfg {
+        fates: &[Crash],
+        ..WATCHED
+    };
+    holds(cfg, &[TOLD_AFAR], 23_015);
+}
+
+#[test]
+fn a_call_is_answered_whatever_hint_its_node_has_learned() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HINTED
+    };
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 35_384);
+    let moved = Cfg {
+        calls: &[Add, Add, Add, Add],
+        rests: 1,
+        ..HINTED
+    };
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], 5_455);
+}
+
+/// Each deliberate defect of these rules violates a check.
+#[cfg(debug_assertions)]
+mod defects {
+    use statekeeper::protocol::defect::Defect;
+
+    use super::*;
+
+    fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
+        let planted = defect.into();
+        let found = explore(Cfg { planted, ..cfg }, &[invariant]).discovery(invariant);
+        assert!(
+            found.is_some() || !is_complete(),
+            "{defect:?} does not violate {invariant}"
+        );
+    }
+
+    #[test]
+    fn a_cast_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(HEARD_KEPT, Defect::CastBeforeBackup, Cfg { fates, ..CASTS });
+    }
+
+    #[test]
+    fn a_call_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(
+            HEARD_KEPT,
+            Defect::CastBeforeBackup,
+            Cfg { fates, ..HANDLER },
+        );
+    }
+
+    #[test]
+    fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
+        violates(ONCE, Defect::TimerKept, TIMER);
+    }
+
+    #[test]
+    fn a_watched_server_that_rests_changes_unnoticed() {
+        violates(
+            TOLD,
+            Defect::WatchedRests,
+            Cfg {
+                rests: 1,
+                ..WATCHED
+            },
+        );
+    }
+
+    #[test]
+    fn a_call_that_follows_a_hint_to_a_lost_node_is_never_answered() {
+        let fates = &[Crash];
+        violates(ANSWERED, Defect::HintUnchecked, Cfg { fates, ..HINTED });
+    }
+}

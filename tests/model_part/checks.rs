@@ -1,0 +1,184 @@
+//! What must always hold, what must hold after quiet time, and the cases that must occur.
+
+use stateright::{Model, Property};
+
+use super::node::{Node, Waiter};
+use super::server::{Call, RUNG};
+use super::world::{Action, Cfg, World};
+use crate::model::net::{KEY, Set, bit, has, index};
+
+/// How many ticks a quiet cluster gets to do what is left.
+const QUIET_TICKS: usize = 8;
+
+pub const UNBROKEN: &str = "a part finds no invariant broken, and answers each waiter once";
+pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
+pub const HEARD_KEPT: &str = "no server hears of a change that is lost";
+pub const LEASED: &str = "only a node with a lease speaks to another server";
+pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
+pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
+pub const ONCE: &str = "no call and no timer changes the state twice";
+pub const RINGS: &str = "after quiet time, a timer in the state has rung";
+pub const TOLD: &str = "after quiet time, a watcher knows the last change";
+pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
+
+pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its server is gone";
+pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
+pub const HANDLER_WAITS: &str = "a handler waits for the backup";
+pub const HANDLER_LEAVES: &str = "a handler waits at a node that leaves";
+pub const RINGS_TWICE: &str = "two calls of the timer are under way";
+pub const RINGS_AT_REST: &str = "the timer calls a server that went to rest";
+pub const RINGS_AS_SUSPECT: &str = "the call of the timer is a suspect";
+pub const TOLD_AFAR: &str = "a watcher on another node knows of all calls";
+pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
+pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
+pub const HINT_GONE: &str = "a call can find a hint to a node that is gone or leaves";
+
+impl Model for Cfg {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World::first(*self)]
+    }
+
+    fn actions(&self, w: &World, acts: &mut Vec<Action>) {
+        w.choices(acts);
+    }
+
+    fn next_state(&self, w: &World, action: Action) -> Option<World> {
+        let mut w = w.clone();
+        w.apply(action);
+        Some(w)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        invariants().into_iter().chain(cases()).collect()
+    }
+}
+
+pub fn invariants() -> Vec<Property<Cfg>> {
+    let always = Property::<Cfg>::always;
+    vec![
+        always(UNBROKEN, |_, w| !w.books.is_broken),
+        always(REPLY_KEPT, |_, w| is_kept(w, w.books.replied)),
+        always(HEARD_KEPT, |_, w| is_kept(w, w.books.heard)),
+        always(LEASED, |_, w| !w.books.is_unleased),
+        always(IN_ORDER, |_, w| {
+            w.books.casts.is_sorted_by(|a, b| a != b && a.within(*b))
+        }),
+        always(ALL_CAST, |_, w| w.epoch > 1 || !lacks_casts(w)),
+        always(ONCE, |_, w| !w.state().has_duplicate()),
+        always(RINGS, |_, w| {
+            in_time(w, |w| {
+                applied(w, Call::AddAndSetTimer) == usize::from(w.state().count(RUNG))
+            })
+        }),
+        always(TOLD, |_, w| {
+            in_time(w, |w| {
+                let mut watchers = w
+                    .nodes(w.view.active())
+                    .filter_map(|(_, node)| node.watcher);
+                watchers.all(|watcher| watcher.knows == w.state())
+            })
+        }),
+        always(ANSWERED, |_, w| {
+            in_time(w, |w| {
+                !w.waits(Waiter::Client, w.view.active())
+                    && !w.waits(Waiter::Handler, w.view.members)
+            })
+        }),
+    ]
+}
+
+fn cases() -> Vec<Property<Cfg>> {
+    let sometimes = Property::<Cfg>::sometimes;
+    vec![
+        sometimes(CAST_OUTLIVES, |cfg, w| {
+            !w.books.casts.is_empty() && owners(w) == 0 && w.left.rests == cfg.rests
+        }),
+        sometimes(CAST_DROPPED, |_, w| lacks_casts(w)),
+        sometimes(HANDLER_WAITS, |_, w| {
+            w.waits(Waiter::Handler, w.view.members)
+        }),
+        sometimes(HANDLER_LEAVES, |_, w| {
+            w.waits(Waiter::Handler, w.view.leaving)
+        }),
+        sometimes(RINGS_TWICE, |_, w| {
+            let waiters = w
+                .nodes(Set::MAX)
+                .flat_map(|(_, node)| node.waiters.values());
+            waiters.filter(|waiter| **waiter == Waiter::Timer).count() > 1
+        }),
+        sometimes(RINGS_AT_REST, |cfg, w| {
+            w.left.rests < cfg.rests
+                && w.waits(Waiter::Timer, w.view.members)
+                && w.state().count(RUNG) == 0
+        }),
+        sometimes(RINGS_AS_SUSPECT, |_, w| {
+            any_active(w, |node| {
+                node.waiters.is_empty() && node.part.engine().has_suspects()
+            })
+        }),
+        sometimes(TOLD_AFAR, |cfg, w| {
+            let all = bit(cfg.calls.len() as u8) - 1;
+            any_active(w, |node| {
+                node.server.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))
+            })
+        }),
+        sometimes(HINT_RIGHT, |_, w| has_hint_to(w, owners(w))),
+        sometimes(HINT_WRONG, |_, w| {
+            has_hint_to(w, w.view.active() & !owners(w))
+        }),
+        sometimes(HINT_GONE, |_, w| has_hint_to(w, !w.view.active())),
+    ]
+}
+
+/// Bounded liveness: if the world is quiet, a few ticks must reach the goal. From any other state, the search gets to quiet ones.
+fn in_time(w: &World, goal: impl Fn(&World) -> bool) -> bool {
+    if !w.is_quiet() || goal(w) {
+        return true;
+    }
+    let mut w = w.clone();
+    (0..QUIET_TICKS).any(|_| {
+        w.pass_time();
+        goal(&w) && !w.books.is_broken
+    })
+}
+
+fn is_kept(w: &World, changes: Set) -> bool {
+    changes == 0 || w.state().contains(changes)
+}
+
+/// How many calls of this sort have changed the state.
+fn applied(w: &World, call: Call) -> usize {
+    let calls = (0..).zip(w.left.calls);
+    calls
+        .filter(|(op, it)| **it == call && w.state().count(*op) > 0)
+        .count()
+}
+
+/// Whether the world is quiet, and a change is in the state whose cast has not left.
+fn lacks_casts(w: &World) -> bool {
+    w.is_quiet() && w.books.casts.len() < applied(w, Call::AddAndCast)
+}
+
+/// The members that own the server.
+fn owners(w: &World) -> Set {
+    let members = w.nodes(w.view.members);
+    members
+        .filter_map(|(n, node)| node.part.engine().owns(&KEY).map(|_| bit(n)))
+        .sum()
+}
+
+fn any_active(w: &World, is_it: impl Fn(&Node) -> bool) -> bool {
+    w.nodes(w.view.active()).any(|(_, node)| is_it(node))
+}
+
+/// Whether the next call can begin at a node that needs a hint, and has one to one of these nodes.
+fn has_hint_to(w: &World, nodes: Set) -> bool {
+    let has_hint = |node: &Node| {
+        let needs_one = node.server.is_none() && !node.part.engine().has_authority(&KEY);
+        needs_one && node.part.hint(&KEY).is_some_and(|to| has(nodes, index(to)))
+    };
+    usize::from(w.called) < w.left.calls.len() && w.is_quiet() && any_active(w, has_hint)
+}

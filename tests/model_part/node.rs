@@ -1,0 +1,271 @@
+//! A node: a real part, its server, its clients, and the driver between them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::engine::{Answer, Msg, Progress, Request};
+use statekeeper::protocol::part::{
+    Arrived, Deadline, Effect, Head, Input, Leased, OpenLinks, Part, Read, Settings, requests,
+};
+use statekeeper::protocol::view::View;
+
+use super::server::{self, Call, Server};
+use crate::model::net::{KEY, MAIN, Val, id, index};
+
+/// A whole frame, as the part has filled it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Frame {
+    head: Head,
+    messages: Vec<Msg>,
+}
+
+/// Who waits for the part.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Waiter {
+    Client,
+    Watcher,
+    Timer,
+    Handler,
+}
+
+/// Follows the state of the server. It asks again after a `Changed` and with each new view, but never only because time has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Watcher {
+    /// The state in the last answer.
+    pub knows: Val,
+    /// Whether it has asked since the last news.
+    has_asked: bool,
+}
+
+/// What a node lets the world know.
+#[derive(Debug)]
+pub enum Said {
+    /// A client or a watcher gets this state.
+    Reply(Val),
+    /// Another server gets this state by a cast.
+    Cast(Val),
+    /// Another server gets this state by the call of a handler.
+    Call(Val),
+    /// The part reports a broken invariant, or answers somebody who does not wait.
+    Broken,
+}
+
+/// A living node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Node {
+    pub part: Part,
+    pub server: Option<Server>,
+    pub watcher: Option<Watcher>,
+    /// By token.
+    pub waiters: BTreeMap<u64, Waiter>,
+    pub is_leased: bool,
+    me: u8,
+    planted: Planted,
+}
+
+impl Node {
+    pub fn new(me: u8, view: View, planted: Planted) -> Self {
+        let settings = Settings {
+            planted,
+            ..Settings::default()
+        };
+        Self {
+            part: Part::new(id(me), view, settings),
+            server: None,
+            watcher: None,
+            waiters: BTreeMap::new(),
+            is_leased: true,
+            me,
+            planted,
+        }
+    }
+
+    /// The installed epoch; 0 for a joiner that has no view of the cluster yet.
+    pub fn epoch(&self) -> u8 {
+        let view = self.part.engine().view();
+        if view.cluster == MAIN {
+            view.epoch.0 as u8
+        } else {
+            0
+        }
+    }
+
+    pub fn has(&self, waiter: Waiter) -> bool {
+        self.waiters.values().any(|it| *it == waiter)
+    }
+
+    pub fn handle(&mut self, input: Input) {
+        self.part.handle(self.lease(), input);
+    }
+
+    /// A client makes the call with this number.
+    pub fn call(&mut self, op: u8) {
+        let call = self.call_of(Waiter::Client, server::request(op));
+        self.handle(call);
+    }
+
+    pub fn install(&mut self, view: View) {
+        self.wake_watcher();
+        let (lease, left) = (Leased::of(&view, self.is_leased), Vec::new());
+        self.part.handle(lease, Input::Install { view, left });
+    }
+
+    /// Offers the server for rest. The part decides.
+    pub fn rest(&mut self) {
+        if let Some(server) = &self.server {
+            let (key, gen_, words) = (KEY.clone(), server.gen_, server.last_words());
+            self.handle(Input::Rest { key, gen_, words });
+        }
+    }
+
+    /// Ends the server. The next request starts it again.
+    pub fn kill(&mut self) {
+        let Some(server) = self.server.take() else {
+            return;
+        };
+        let (key, gen_, again) = (KEY.clone(), server.gen_, false);
+        if let Some(words) = server.last_words() {
+            let key = key.clone();
+            self.handle(Input::LastWords { key, gen_, words });
+        }
+        self.handle(Input::Exited { key, gen_, again });
+    }
+
+    pub fn take_in(&mut self, from: u8, frame: &Frame) {
+        let frame = Arrived {
+            from: &id(from),
+            cluster: MAIN,
+            head: frame.head.clone(),
+            messages: frame.messages.iter().map(|msg| Ok(Read::from(msg))),
+        };
+        let Ok(()) = self.part.take_in::<Infallible>(self.lease(), frame);
+    }
+
+    /// The next frame, and its receiver.
+    pub fn next_frame(&mut self) -> Option<(u8, Frame)> {
+        let mut messages = Vec::new();
+        let (to, head) = self.part.next_frame(&mut OpenLinks, &mut messages)?;
+        Some((index(to), Frame { head, messages }))
+    }
+
+    /// Lets the part, the server and the watcher work until each of them waits.
+    pub fn work(&mut self, calls: &[Call]) -> Vec<Said> {
+        let (mut said, mut inputs) = (Vec::new(), VecDeque::new());
+        loop {
+            let token = self.free_token();
+            if let Some(effect) = self.part.next_effect() {
+                inputs.extend(self.carry_out(effect, &mut said));
+            } else if let Some(input) = inputs.pop_front() {
+                if let Input::AwaitBackup { token, .. } = input {
+                    self.waiters.insert(token, Waiter::Handler);
+                }
+                self.handle(input);
+            } else if let Some(server) = &mut self.server
+                && let Some(outcome) = server.handle_next(calls, token)
+            {
+                inputs.extend(outcome);
+            } else if !self.has(Waiter::Watcher)
+                && let Some(watcher) = self.watcher.as_mut().filter(|it| !it.has_asked)
+            {
+                watcher.has_asked = true;
+                let request = requests::watch(&id(self.me).name);
+                inputs.push_back(self.call_of(Waiter::Watcher, request));
+            } else if self.part.next_deadline() == Deadline::Now {
+                self.handle(Input::Heal);
+            } else {
+                return said;
+            }
+        }
+    }
+
+    /// Carries out an effect. Returns the input that follows from it.
+    fn carry_out(&mut self, effect: Effect, said: &mut Vec<Said>) -> Option<Input> {
+        match effect {
+            Effect::Start {
+                gen_, ver, data, ..
+            } => self.server = Some(Server::start(gen_, ver, &data, self.planted)),
+            Effect::Run { request, .. } => self.server.as_mut()?.queue.push_back(request),
+            Effect::Stop { .. } => self.server = None,
+            Effect::Answer { token, answer } => said.extend(self.answer(token, &answer)),
+            Effect::Changed(_) => self.wake_watcher(),
+            Effect::Cast(cast) if cast.key == *KEY => {
+                return Some(self.call_of(Waiter::Timer, cast.request));
+            }
+            Effect::Cast(cast) => said.push(Said::Cast(Val::decode(cast.request.call()))),
+            Effect::BackedUp { token } | Effect::NotBackedUp { token }
+                if self.waiters.get(&token) != Some(&Waiter::Handler) =>
+            {
+                said.push(Said::Broken)
+            }
+            Effect::BackedUp { token } => {
+                self.waiters.remove(&token);
+                let server = self.server.as_mut()?;
+                let ran = server.resume(token)?;
+                said.push(Said::Call(server.state()));
+                return Some(ran);
+            }
+            // The handler has ended with its server.
+            Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
+            Effect::Progress(epoch, Progress::Complete) => return Some(Input::Calm(epoch)),
+            Effect::Broken(_)
+            | Effect::Refused { .. }
+            | Effect::CastsDropped(_)
+            | Effect::Found { .. }
+            | Effect::Listed { .. } => said.push(Said::Broken),
+            Effect::Progress(_, Progress::Sent)
+            | Effect::Readable { .. }
+            | Effect::Stateless { .. }
+            | Effect::GaveUp(_)
+            | Effect::ShowView(_)
+            | Effect::WantView(_)
+            | Effect::Renew(_)
+            | Effect::TurnOver(_) => {}
+        }
+        None
+    }
+
+    fn answer(&mut self, token: u64, answer: &Answer) -> Option<Said> {
+        let is_leaving = self.part.engine().view().leaving.contains(&id(self.me));
+        match (self.waiters.remove(&token), answer) {
+            (Some(waiter), Answer::Reply(reply)) => {
+                let state = Val::decode(reply);
+                if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {
+                    watcher.knows = state;
+                }
+                Some(Said::Reply(state))
+            }
+            // A leaving node gives its servers up, with the calls that they have handled.
+            (Some(_), Answer::Unknown) if is_leaving => None,
+            _ => Some(Said::Broken),
+        }
+    }
+
+    fn wake_watcher(&mut self) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.has_asked = false;
+        }
+    }
+
+    fn call_of(&mut self, waiter: Waiter, request: Request) -> Input {
+        let token = self.free_token();
+        self.waiters.insert(token, waiter);
+        Input::Call {
+            token,
+            key: KEY.clone(),
+            request,
+            is_inside: waiter == Waiter::Timer,
+        }
+    }
+
+    /// A token that nobody has now. A counter would keep states apart that differ only in their past.
+    fn free_token(&self) -> u64 {
+        self.waiters
+            .last_key_value()
+            .map_or(0, |(last, _)| last + 1)
+    }
+
+    fn lease(&self) -> Leased {
+        Leased::of(self.part.engine().view(), self.is_leased)
+    }
+}
