@@ -20,6 +20,21 @@ const REGRESSIONS: [u64; 3] = [
     805,
 ];
 
+/// What must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers, watchers and hints say nothing otherwise.
+const CASES: [&str; 10] = [
+    "casts of handlers",
+    "handlers held back",
+    "handlers that waited in vain",
+    "news heard by servers",
+    "timers rung",
+    "timers condemned",
+    "changes told in calm times",
+    "hints at the owner",
+    "hints at another member",
+    "hints at a node that is gone",
+];
+const CASE_SEEDS: u64 = 6_000;
+
 /// In how many runs a planted defect must show. Any change of a message deals new runs, and rare defects need many.
 #[cfg(debug_assertions)]
 const DEFECT_SEEDS: u64 = 6_000;
@@ -74,7 +89,14 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
     let from = number("SIM_FROM").unwrap_or(1);
     let end = from.max(at_depth(10, 6_000, 1_000_000)) + 1;
     match run_all(from..end, |seed| run(seed, Planted::NONE, false)) {
-        Ok(total) => println!("{} seeds: {total:#?}", end - from),
+        Ok(total) => {
+            println!("{} seeds: {total:#?}", end - from);
+            let missing = CASES.iter().find(|case| !total.contains_key(*case));
+            assert!(
+                missing.is_none() || end - from < CASE_SEEDS,
+                "no run had {missing:?}"
+            );
+        }
         Err((seed, failure)) => {
             replay(seed);
             panic!("seed {seed} fails only without a trace: {}", failure.what);

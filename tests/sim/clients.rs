@@ -2,49 +2,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::engine::{Answer, Input, Page, Request};
-use statekeeper::protocol::types::{Kind, RequestId};
+use statekeeper::protocol::engine::{Answer, Page};
+use statekeeper::protocol::part::Input;
+use statekeeper::protocol::types::{Key, Kind, NodeId, RequestId};
 
+use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, part_of};
 use super::cluster::{Cluster, Event};
-use super::invariants::{End, OpId};
+use super::invariants::{End, hints};
 use super::plan::Plan;
-use super::process::{Call, Counted, Sort, decode, encode, key, part_of};
 
 /// Fewer writes and failures of one key than the ring remembers, so that no retry of a client comes too late.
 const WRITES_PER_KEY_MAX: usize = 28;
 
 /// How long a client waits for an answer, in milliseconds.
-const PATIENCE: u64 = 1_500;
+pub const PATIENCE: u64 = 1_500;
 
 /// One try of an operation.
 #[derive(Clone, Debug)]
-pub struct Try {
-    pub client: usize,
-    pub process: u64,
-    pub call: Call,
-    /// None for a client that never retries.
-    pub id: Option<RequestId>,
-}
-
-impl Try {
-    pub fn request(&self) -> Request {
-        Request {
-            once: self.id.is_some(),
-            id: None,
-            payload: match self.id {
-                Some(id) => encode(&(id, &self.call)),
-                None => encode(&self.call),
-            },
-            again: false,
-            span: 0,
-        }
-    }
+struct Try {
+    client: usize,
+    process: u64,
+    call: Call,
+    /// The node that the process took for the owner.
+    hint: Option<NodeId>,
 }
 
 /// An operation under way.
 #[derive(Clone, Debug)]
 struct Current {
     call: Call,
+    /// None for a client that never retries.
     id: Option<RequestId>,
     token: Option<u64>,
     tries: usize,
@@ -90,7 +77,7 @@ impl Clients {
             tries: BTreeMap::new(),
             begun: BTreeMap::new(),
             failed: BTreeSet::new(),
-            next_op: 1,
+            next_op: 0,
             next_token: 1,
             stopped: false,
             probes: BTreeMap::new(),
@@ -106,7 +93,12 @@ impl Clients {
         self.current.iter().all(Option::is_none)
     }
 
-    fn token(&mut self) -> u64 {
+    pub fn op(&mut self) -> OpId {
+        self.next_op += 1;
+        self.next_op
+    }
+
+    pub fn token(&mut self) -> u64 {
         self.next_token += 1;
         self.next_token
     }
@@ -128,27 +120,43 @@ impl Cluster {
             let (reads, fails) = Sort::of(at).habits();
             let (is_read, fails) = (self.dice.percent(reads), self.dice.percent(fails));
             let begun = self.clients.begun.entry(at).or_default();
-            let is_remembered = !is_read || fails || self.plan.remembers;
+            let is_remembered = !is_read || fails || self.plan.reads_have_ids;
             if is_remembered && *begun >= WRITES_PER_KEY_MAX && self.plan.clients_retry() {
                 return self.after(pause * 4, Event::Client(client));
             }
             *begun += usize::from(is_remembered);
-            let op = self.clients.next_op;
-            self.clients.next_op += 1;
+            let op = self.clients.op();
             self.books.begin(op, at, is_read);
             let has_id = !self.dice.percent(self.plan.anonymous) && self.plan.clients_retry();
-            let id = has_id.then_some(RequestId(op.into()));
+            let id = (has_id && is_remembered).then_some(RequestId(op.into()));
             let call = Call {
                 key: at,
                 op,
                 is_read,
                 fails,
                 deletes: false,
+                extra: self.extra(),
             };
             self.clients.current[client] = Some(Current::new(call, id));
             self.count("operations");
         }
         self.try_operation(client, pause);
+    }
+
+    /// What the handler of the next operation does beside it. No timer is set after the faults, so that the run need not wait for it.
+    fn extra(&mut self) -> Extra {
+        if self.dice.percent(self.plan.casts) {
+            let to = self.dice.between(0, self.plan.keys as u64) as usize;
+            match self.dice.percent(50) {
+                true => Extra::Cast { to },
+                false => Extra::Call { to },
+            }
+        } else if self.dice.percent(self.plan.timers) && !self.faults.stopped {
+            let after_ms = self.dice.between(0, 3_000);
+            Extra::Timer { after_ms }
+        } else {
+            Extra::None
+        }
     }
 
     /// The client of a mortal key goes on: write, read, delete, read.
@@ -158,8 +166,7 @@ impl Cluster {
         *begun += 1;
         let turn = *begun % 4;
         let (deletes, is_read) = (turn == 3, [0, 2].contains(&turn));
-        let op = self.clients.next_op;
-        self.clients.next_op += 1;
+        let op = self.clients.op();
         self.books.begin(op, at, is_read);
         if deletes {
             self.books.deleted.begin(at);
@@ -170,6 +177,7 @@ impl Cluster {
             is_read,
             fails: false,
             deletes,
+            extra: Extra::None,
         };
         self.clients.current[client] = Some(Current::new(call, Some(RequestId(op.into()))));
         self.try_operation(client, self.plan.client_pace);
@@ -188,16 +196,50 @@ impl Cluster {
         };
         current.tries += 1;
         current.token = Some(token);
+        let (call, id) = (current.call.clone(), current.id);
         let of = Try {
             client,
             process,
-            call: current.call.clone(),
-            id: current.id,
+            call: call.clone(),
+            hint: self.hint(process, &key(call.key)),
         };
-        self.clients.tries.insert(token, of.clone());
+        self.clients.tries.insert(token, of);
         self.after(PATIENCE, Event::GiveUp { client, token });
         self.count("tries");
-        self.ask(token, &of);
+        self.ask(process, token, &call, id);
+    }
+
+    /// Asks a node on behalf of a client.
+    fn ask(&mut self, p: u64, token: u64, call: &Call, id: Option<RequestId>) {
+        let (key, request) = (key(call.key), call.request(id));
+        if self.calls_directly(p, &key) {
+            return self.queue(p, key, Some(token), request);
+        }
+        self.part(
+            p,
+            part_of(&key),
+            Input::Call {
+                token,
+                key,
+                request,
+                is_inside: false,
+            },
+        );
+    }
+
+    /// The hint that a process has for a key. Counts how good the hints are of the calls that must be answered.
+    fn hint(&mut self, p: u64, key: &Key) -> Option<NodeId> {
+        let part = part_of(key);
+        let hint = self.processes[&p].parts[part].part.hint(key)?.clone();
+        if self.plan.has_quick_servers() && hints::is_owed(self.now, self.calm_since) {
+            let named = self.processes.values().find(|it| *it.id() == hint);
+            self.count(match named.map(|it| it.parts[part].engine().owns(key)) {
+                Some(Some(_)) => "hints at the owner",
+                Some(None) => "hints at another member",
+                None => "hints at a node that is gone",
+            });
+        }
+        Some(hint)
     }
 
     /// The client has waited long enough for that try.
@@ -205,6 +247,15 @@ impl Cluster {
         let Some(of) = self.clients.tries.remove(&token) else {
             return;
         };
+        if self.plan.has_quick_servers() {
+            let verdict = hints::gives_up(
+                of.call.op,
+                of.hint.as_ref(),
+                self.now - PATIENCE,
+                self.calm_since,
+            );
+            self.books.judge(verdict);
+        }
         let key = key(of.call.key);
         self.part(of.process, part_of(&key), Input::Cancel { key, token });
         self.go_on(client, true);
@@ -220,6 +271,20 @@ impl Cluster {
             current.id = None;
         }
         self.go_on(client, false);
+    }
+
+    /// The server has forgotten its reply, and knows only whether the operation failed.
+    fn forgotten(&mut self, client: usize, op: OpId, failed: bool) {
+        self.count("replies forgotten");
+        if let Some(op) = self.books.ops.get_mut(&op) {
+            op.end = if failed {
+                End::Refused
+            } else {
+                End::CarriedOut
+            };
+        }
+        self.clients.current[client] = None;
+        self.after(self.plan.client_pace, Event::Client(client));
     }
 
     /// A try has no reply; `maybe` it was carried out all the same.
@@ -249,8 +314,8 @@ impl Cluster {
     /// An answer reaches the client that waits for it, if it still does.
     pub fn answer_client(&mut self, token: u64, answer: &Answer) {
         if let Some(probe) = self.clients.probes.get_mut(&token) {
-            if let Answer::Reply(reply) = answer {
-                *probe = Some(decode(reply));
+            if let Some(Reply::Counted(counted)) = Reply::of(answer) {
+                *probe = Some(counted);
             }
             return;
         }
@@ -259,7 +324,14 @@ impl Cluster {
         };
         match answer {
             Answer::Reply(reply) => {
-                let counted: Counted = decode(reply);
+                let counted = match Reply::read(reply) {
+                    Reply::Counted(counted) => counted,
+                    Reply::Bare { failed } => return self.forgotten(client, call.op, failed),
+                    Reply::Version(_) => return self.books.violate("a client gets a version"),
+                };
+                self.books
+                    .watchers
+                    .client_sees(call.key, counted.count, self.now);
                 self.note(|| {
                     format!(
                         "client {client}: operation {} is number {}",
@@ -334,16 +406,9 @@ impl Cluster {
             is_read: !deletes,
             fails: false,
             deletes,
+            extra: Extra::None,
         };
-        self.ask(
-            token,
-            &Try {
-                client: 0,
-                process,
-                call,
-                id: None,
-            },
-        );
+        self.ask(process, token, &call, None);
         token
     }
 }

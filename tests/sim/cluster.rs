@@ -2,23 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use statekeeper::protocol::PARTS;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::engine::Input;
-use statekeeper::protocol::members::{self, Memory, OnPossibleLoss, Status};
+use statekeeper::protocol::members::{self, Memory, OnPossibleLoss};
+use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::types::{Epoch, Key, Member, NodeId, NodeName};
-use statekeeper::protocol::view::View;
 
 use super::clients::Clients;
 use super::faults::Faults;
 use super::invariants::Invariants;
-use super::links::{MEMBERS_TICK, PARTS_TICK};
 use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
-use super::process::*;
+use super::process::Process;
 use crate::support::dice::Dice;
 
-/// Without a lease for that long, a node gives back what waits.
-const SUSPENDED_AFTER: u64 = 1_000;
+/// What the wall clocks of all nodes show when a run begins, in milliseconds since 1970.
+const BEGIN_MS: u64 = 1_700_000_000_000;
 
 /// In how many percent of the ticks an idle server goes to rest, by the run.
 const RESTS: [u64; 4] = [0, 1, 5, 30];
@@ -28,6 +27,12 @@ const RESTS: [u64; 4] = [0, 1, 5, 30];
 pub enum Event {
     MembersTick(u64),
     PartsTick(u64),
+    /// A pause of the process ends.
+    Resume(u64),
+    /// The watcher of the process may ask again.
+    Follow(u64),
+    /// The books look whether the cluster is calm.
+    Look,
     Arrive(Arrival),
     Dialled {
         process: u64,
@@ -48,7 +53,7 @@ pub enum Event {
     ToPart {
         process: u64,
         part: usize,
-        item: ToPart,
+        input: Input,
     },
     ToMembers {
         process: u64,
@@ -57,15 +62,8 @@ pub enum Event {
     /// The server gets to its oldest request.
     Run {
         process: u64,
-        part: usize,
         key: Key,
         instance: u64,
-    },
-    Restart {
-        process: u64,
-        part: usize,
-        key: Key,
-        gen_: Epoch,
     },
     /// The connections have room.
     Flush {
@@ -103,13 +101,6 @@ pub enum Mend {
 }
 
 #[derive(Debug)]
-pub enum ToPart {
-    Install(View),
-    Dissolve { me: NodeId, view: View },
-    Input(Input),
-}
-
-#[derive(Debug)]
 pub enum ToMembers {
     Progress {
         part: usize,
@@ -142,6 +133,8 @@ pub struct Cluster {
     pub clients: Clients,
     pub faults: Faults,
     pub books: Invariants,
+    /// Since when nothing has disturbed the cluster.
+    pub calm_since: Option<u64>,
     pub trace: Option<Vec<String>>,
     pub counts: BTreeMap<&'static str, u64>,
 }
@@ -150,10 +143,12 @@ impl Cluster {
     pub fn new(seed: u64, planted: Planted, traced: bool) -> Self {
         let mut dice = Dice::new(seed);
         let mut plan = Plan::new(&mut dice, planted);
-        // From dice of their own: a seed without rests is the run that it always was, and those that once failed are.
+        // From dice of their own, so that these choices leave the rest of the plan as it is.
         let mut naps = Dice::new(seed ^ 0x7e570f);
         plan.rests = naps.pick(&RESTS).unwrap_or_default();
-        // In some seeds, none of which is one of those.
+        plan.casts = if naps.percent(30) { 30 } else { 0 };
+        plan.timers = if naps.percent(30) { 50 } else { 0 };
+        plan.has_watchers = naps.percent(25);
         if seed % 4 == 2 {
             plan.anonymous = 60;
         }
@@ -173,7 +168,7 @@ impl Cluster {
         if seed.is_multiple_of(2) {
             plan.large_from = 0;
         }
-        plan.remembers = [2, 4].contains(&(seed % 8));
+        plan.reads_have_ids = [2, 4].contains(&(seed % 8));
         Self {
             now: 0,
             sequence: 0,
@@ -189,10 +184,16 @@ impl Cluster {
             clients: Clients::new(&plan),
             faults: Faults::default(),
             books: Invariants::new(plan.backups, plan.on_possible_loss),
+            calm_since: None,
             plan,
             trace: traced.then(Vec::new),
             counts: BTreeMap::new(),
         }
+    }
+
+    /// The time since 1970.
+    pub fn wall_clock_ms(&self) -> u64 {
+        BEGIN_MS + self.now
     }
 
     pub fn note(&mut self, what: impl FnOnce() -> String) {
@@ -201,8 +202,9 @@ impl Cluster {
         }
     }
 
-    /// Notes what the adversary does.
+    /// Notes what the adversary does. It ends a calm time.
     pub fn note_fault(&mut self, what: impl FnOnce() -> String) {
+        self.disturb();
         self.note(|| format!("!!!! {}", what()));
     }
 
@@ -238,44 +240,20 @@ impl Cluster {
 
     pub(super) fn happen(&mut self, event: Event) {
         match event {
-            Event::MembersTick(p) => {
-                let Some(process) = self.processes.get_mut(&p) else {
-                    return;
-                };
-                let now = process.clock(self.now);
-                let suspended = process.members.status(now) == Status::Suspended;
-                let since = suspended.then(|| *process.unleased_since.get_or_insert(self.now));
-                process.unleased_since = since;
-                let refuses = process.members.status(now) == Status::Refusing;
-                let alone = process.members.status(now) == Status::Alone;
-                if refuses && !std::mem::replace(&mut process.is_noticed, true) {
-                    let delay = self.dice.between(500, 10_000);
-                    self.after(delay, Event::Mend(Mend::AcceptLoss(p)));
-                }
-                if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
-                    self.tell_parts(p, || ToPart::Input(Input::Refuse));
-                }
-                self.members(p, members::Input::Tick);
-                self.watch(p);
-                self.after(MEMBERS_TICK, Event::MembersTick(p));
-            }
+            Event::MembersTick(p) => self.tick_members(p),
+            Event::PartsTick(p) if !self.processes.contains_key(&p) => {}
             Event::PartsTick(p) => {
-                let Some(process) = self.processes.get_mut(&p) else {
-                    return;
-                };
-                process.told.clear();
-                for exchange in &mut process.exchanges {
-                    exchange.outboxes().for_each(|(_, outbox)| {
-                        outbox.tick();
-                    });
-                }
-                for part in 0..process.parts.len() {
-                    self.part(p, part, Input::Tick);
+                let now_ms = self.wall_clock_ms();
+                for part in 0..PARTS {
+                    self.part(p, part, Input::Tick { now_ms });
                     self.doze(p, part);
-                    self.renew(p, part);
                 }
-                self.after(PARTS_TICK, Event::PartsTick(p));
+                self.follow(p);
+                self.after(TICK_MS, Event::PartsTick(p));
             }
+            Event::Resume(p) => self.read_held(p),
+            Event::Follow(p) => self.follow(p),
+            Event::Look => self.look(),
             Event::Arrive(arrival) => {
                 if let Some((to, from, payload)) = self.network.arrive(arrival) {
                     self.receive(&to, from, payload);
@@ -296,8 +274,8 @@ impl Cluster {
                     .get(&process)
                     .and_then(|p| p.links.get(&peer.id));
                 if current == Some(&link) {
+                    self.tell_parts(process, &Input::LinkUp);
                     self.members(process, members::Input::LinkUp(peer));
-                    self.tell_parts(process, || ToPart::Input(Input::Linked));
                 }
             }
             Event::LinkDown {
@@ -309,21 +287,14 @@ impl Cluster {
             Event::ToPart {
                 process,
                 part,
-                item,
-            } => self.hear_membership_of(process, part, item),
+                input,
+            } => self.part(process, part, input),
             Event::ToMembers { process, item } => self.hear_part_of(process, item),
             Event::Run {
                 process,
-                part,
                 key,
                 instance,
-            } => self.run_server(process, part, key, instance),
-            Event::Restart {
-                process,
-                part,
-                key,
-                gen_,
-            } => self.part(process, part, Input::Restart { key, gen_ }),
+            } => self.run_server(process, key, instance),
             Event::Flush { process, part } => self.flush(process, part),
             Event::Obituary { process, of } => {
                 self.note_fault(|| format!("process {process} hears that {of} is dead"));
@@ -372,12 +343,14 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::ToPart { process, .. }
         | Event::ToMembers { process, .. }
         | Event::Run { process, .. }
-        | Event::Restart { process, .. }
+        | Event::Resume(process)
+        | Event::Follow(process)
         | Event::Flush { process, .. }
         | Event::Obituary { process, .. } => Some(*process),
         Event::Arrive(_)
         | Event::Client(_)
         | Event::GiveUp { .. }
+        | Event::Look
         | Event::Fault
         | Event::Mend(_)
         | Event::Depart(_)

@@ -1,17 +1,13 @@
 //! Processes start and end, and so do their connections.
 
 use statekeeper::protocol::members::{self, Memory};
+use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName};
 
-use super::cluster::{Cluster, Event, ToPart};
+use super::cluster::{Cluster, Event};
 use super::network::{End, LinkId, Payload, Place};
-use super::process::{EARLY_MAX, Process};
-use statekeeper::protocol::engine::Input;
-
-/// How often a node's membership looks at its clock, and its parts at what is unanswered, in milliseconds.
-pub const MEMBERS_TICK: u64 = 50;
-pub const PARTS_TICK: u64 = 100;
+use super::process::Process;
 
 impl Cluster {
     /// Starts a new life at a place.
@@ -49,12 +45,9 @@ impl Cluster {
         );
         let process = Process::new(number, me, place, &memory, &self.plan, seed, clock);
         self.processes.insert(number, process);
-        let (a, b) = (
-            self.dice.between(0, MEMBERS_TICK),
-            self.dice.between(0, PARTS_TICK),
-        );
-        self.after(a, Event::MembersTick(number));
-        self.after(b, Event::PartsTick(number));
+        self.pace_members(number);
+        let delay = self.dice.between(0, TICK_MS);
+        self.after(delay, Event::PartsTick(number));
         number
     }
 
@@ -184,9 +177,8 @@ impl Cluster {
             };
             if let Some(old) = process.links.insert(peer.id.clone(), link) {
                 // What remained of a connection that the other end has lost.
-                for exchange in &mut process.exchanges {
-                    exchange.disconnected(&peer.id);
-                }
+                self.disturb();
+                self.tell_parts(at, &Input::LinkDown(peer.id.clone()));
                 self.network.close(old);
                 self.members(
                     at,
@@ -212,6 +204,7 @@ impl Cluster {
         let Some([a, b]) = self.network.close(link) else {
             return;
         };
+        self.disturb();
         let open = self.network.is_open(a.place, b.place);
         for (end, other) in [(&a, &b), (&b, &a)] {
             let delay = self.dice.between(1, 10) + if open { 0 } else { 3_000 };
@@ -235,9 +228,8 @@ impl Cluster {
             return;
         }
         process.links.remove(&peer);
-        for exchange in &mut process.exchanges {
-            exchange.disconnected(&peer);
-        }
+        self.disturb();
+        self.tell_parts(p, &Input::LinkDown(peer.clone()));
         // Somebody may listen there again.
         let refused = refused && !self.processes.values().any(|p| p.id().name == peer.name);
         self.members(p, members::Input::LinkDown { peer, refused });
@@ -268,16 +260,9 @@ impl Cluster {
             return;
         }
         if process.paused_until > self.now {
-            let (until, from) = (process.paused_until - self.now, from);
+            let until = process.paused_until - self.now;
             // Read when the process runs again, in the order of arrival.
-            self.after(
-                until,
-                Event::ToPart {
-                    process: to.process,
-                    part: usize::MAX,
-                    item: ToPart::Input(Input::Tick),
-                },
-            );
+            self.after(until, Event::Resume(to.process));
             self.faults
                 .held
                 .push((to.process, to.id.clone(), from, payload));
@@ -288,27 +273,25 @@ impl Cluster {
                 if !matches!(msg, members::Msg::Ping { .. } | members::Msg::Pong(_)) {
                     self.note(|| format!("{} <- {from}: {msg:?}", to.id));
                 }
+                self.note_leavers(to.process, &from, &msg);
                 self.members(to.process, members::Input::Message { from, msg });
             }
-            Payload::Frame {
-                part,
-                cluster,
-                head,
-                messages,
-            } => {
-                if process.parts[part].view().cluster == cluster {
-                    return self.take_in(to.process, part, &from, head, &messages);
-                }
-                if process.early.len() < EARLY_MAX {
-                    let frame = Payload::Frame {
-                        part,
-                        cluster,
-                        head,
-                        messages,
-                    };
-                    process.early.push((part, from, frame));
-                }
-            }
+            Payload::Frame(frame) => self.take_in(to.process, &from, frame),
+        }
+    }
+
+    /// A process that was paused reads what has arrived meanwhile.
+    pub(super) fn read_held(&mut self, p: u64) {
+        let (held, rest) = std::mem::take(&mut self.faults.held)
+            .into_iter()
+            .partition(|(of, ..)| *of == p);
+        self.faults.held = rest;
+        let held: Vec<(u64, NodeId, NodeId, Payload)> = held;
+        for (process, id, from, payload) in held {
+            let Some(place) = self.processes.get(&process).map(|p| p.place) else {
+                return;
+            };
+            self.receive(&End { place, process, id }, from, payload);
         }
     }
 }

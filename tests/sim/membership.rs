@@ -1,12 +1,15 @@
 //! The driver of a node's membership: what its machine wants done is done.
 
-use statekeeper::protocol::members;
+use statekeeper::protocol::members::{self, Status};
+use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::NodeId;
 
-use super::cluster::{Cluster, Event, ToMembers, ToPart};
+use super::cluster::{Cluster, Event, Mend, ToMembers};
 use super::network::{Payload, Place};
 use super::process::{ALL, Barrier, Leaving, Process};
-use statekeeper::protocol::engine::Input;
+
+/// Without a lease for that long, a node gives back what waits.
+const SUSPENDED_AFTER: u64 = 1_000;
 
 fn place_of(addr: &str) -> Place {
     let place = addr.rsplit(':').next().and_then(|place| place.parse().ok());
@@ -14,6 +17,64 @@ fn place_of(addr: &str) -> Place {
 }
 
 impl Cluster {
+    /// Plans the next tick of the membership, or brings it forward if the machine asks for a quicker pace.
+    pub(super) fn pace_members(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let at = process.next_beat(self.now);
+        if at < process.tick_at {
+            process.tick_at = at;
+            self.after(at - self.now, Event::MembersTick(p));
+        }
+    }
+
+    /// Ticks the membership, unless this tick was brought forward.
+    pub(super) fn tick_members(&mut self, p: u64) {
+        let Some(process) = self
+            .processes
+            .get_mut(&p)
+            .filter(|it| it.tick_at <= self.now)
+        else {
+            return;
+        };
+        process.tick_at = u64::MAX;
+        let now = process.clock(self.now);
+        let suspended = process.members.status(now) == Status::Suspended;
+        let since = suspended.then(|| *process.unleased_since.get_or_insert(self.now));
+        process.unleased_since = since;
+        let refuses = process.members.status(now) == Status::Refusing;
+        let alone = process.members.status(now) == Status::Alone;
+        if refuses && !std::mem::replace(&mut process.is_noticed, true) {
+            let delay = self.dice.between(500, 10_000);
+            self.after(delay, Event::Mend(Mend::AcceptLoss(p)));
+        }
+        if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
+            self.tell_parts(p, &Input::Refuse);
+        }
+        self.members(p, members::Input::Tick);
+        self.note_sync(p);
+    }
+
+    /// Notes the members that have handed over and left, by what a peer says.
+    pub(super) fn note_leavers(&mut self, p: u64, from: &NodeId, msg: &members::Msg) {
+        let left = match msg {
+            members::Msg::Farewell {
+                handed_over: true, ..
+            } => vec![from],
+            members::Msg::Agree { dead, parted, .. } => {
+                dead.iter().filter(|id| parted.contains(id)).collect()
+            }
+            _ => return,
+        };
+        if let Some(process) = self.processes.get_mut(&p) {
+            let members = left
+                .into_iter()
+                .filter(|id| process.members.view().contains(id));
+            process.leavers.extend(members.cloned());
+        }
+    }
+
     pub(super) fn members(&mut self, p: u64, input: members::Input) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -31,7 +92,7 @@ impl Cluster {
         };
         let leased = process.is_leased(self.now);
         if leased && !process.was_leased {
-            self.tell_parts(p, || ToPart::Input(Input::Leased));
+            self.tell_parts(p, &Input::Leased);
         }
         if let Some(process) = self.processes.get_mut(&p) {
             process.was_leased = leased;
@@ -39,6 +100,7 @@ impl Cluster {
                 self.books.is_leased(process.members.view(), process.id());
             }
         }
+        self.pace_members(p);
     }
 
     pub(super) fn interpret_members(&mut self, p: u64, effect: members::Effect) {
@@ -55,6 +117,9 @@ impl Cluster {
                         ..Barrier::default()
                     };
                 }
+                let left = process.leavers.iter().filter(|id| !view.contains(id));
+                let left: Vec<NodeId> = left.cloned().collect();
+                process.leavers.retain(|id| view.contains(id));
                 let id = process.id().clone();
                 self.note(|| {
                     let names: Vec<String> = view.ids().map(NodeId::to_string).collect();
@@ -71,7 +136,12 @@ impl Cluster {
                     (view.cluster, view.epoch, p.id())
                 });
                 self.books.installed(&id, &view, leased);
-                self.tell_parts(p, || ToPart::Install(view.clone()));
+                if !left.is_empty() {
+                    self.count("views installed after a leave");
+                }
+                self.disturb();
+                self.tell_parts(p, &Input::Install { view, left });
+                self.wake_watcher(p);
             }
             members::Effect::Lease { .. } => {}
             members::Effect::Remember(memory) => {
@@ -127,6 +197,7 @@ impl Cluster {
                     ..Barrier::default()
                 };
                 let gone = process.parts[0]
+                    .engine()
                     .view()
                     .ids()
                     .find(|id| id.name == me.id.name)
@@ -142,10 +213,7 @@ impl Cluster {
                 self.count("lives started over");
                 self.lives.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.books.losses.gone(id));
-                self.tell_parts(p, || ToPart::Dissolve {
-                    me: me.id.clone(),
-                    view: view.clone(),
-                });
+                self.tell_parts(p, &Input::Dissolve { me: me.id, view });
                 for link in self.network.of(p) {
                     self.hang_up(link);
                 }
@@ -214,6 +282,7 @@ impl Cluster {
                     if view.epoch == epoch {
                         self.books.losses.complete(&id, &view);
                     }
+                    self.tell_part(p, 0, Input::Calm(epoch));
                     self.members(
                         p,
                         members::Input::Synced {
@@ -238,22 +307,22 @@ impl Cluster {
         }
     }
 
-    /// Whether a sync has completed, as nobody in the cluster could know.
-    pub(super) fn watch(&mut self, p: u64) {
+    /// Tells the books if a sync has completed, as nobody in the cluster could know.
+    pub(super) fn note_sync(&mut self, p: u64) {
         let Some(process) = self.processes.get(&p) else {
             return;
         };
-        let view = process.members.view().clone();
-        if view.members.len() < 2 || self.books.latest(view.cluster) != Some(&view) {
+        let view = process.members.view();
+        if view.members.len() < 2 || self.books.latest(view.cluster) != Some(view) {
             return;
         }
         let synced = view.ids().all(|id| {
             self.processes
                 .values()
-                .any(|process| process.id() == id && process.has_synced(&view))
+                .any(|process| process.id() == id && process.has_synced(view))
         });
         if synced {
-            self.books.losses.synced(&view);
+            self.books.losses.synced(view);
         }
     }
 }

@@ -1,20 +1,23 @@
-//! Whole clusters in one process and in virtual time: the real `Members` and `Engine` machines, with a driver,
+//! Whole clusters in one process and in virtual time: the real `Members` and `Part` machines, with a driver,
 //! a network, clients and an adversary around them that derive everything from one number.
 //!
 //! ```text
 //!   faults ──crash, cut, pause, leave──▶ ┌──────────── process ────────────┐
-//!   clients ──requests───────────────▶   │ Members ⇄ 4 × Engine ⇄ servers    │ ⇄ network ⇄ other processes
+//!   clients ──requests───────────────▶   │ Members ⇄ 4 × Part ⇄ servers    │ ⇄ network ⇄ other processes
 //!   invariants ◀──answers, views─────    └─────────────────────────────────┘
 //! ```
 //!
 //! A run has a safety phase, in which faults happen, and a healing phase, after which every key must be served
 //! from every node. [`runner`] plays many runs, [`run`] one, as its [`plan`] says. [`cluster`] is the event loop,
-//! [`process`] the state of one node, [`membership`] and [`parts`] its driver, [`network`] and [`links`] the connections,
-//! [`clients`] the load, [`faults`] the adversary, [`operators`] the humans, [`invariants`] what must hold, [`trace`]
-//! what is told of it.
+//! [`process`] the state of one node, [`membership`], [`parts`] and [`servers`] its driver, [`server`] the handlers, and
+//! [`network`] and [`links`] the connections. [`clients`] and [`watchers`] are the load, [`calls`] what they say, [`faults`] the
+//! adversary, and [`operators`] the humans. [`invariants`] has what must hold, always or in [`calm`] times, and [`trace`] tells
+//! what happened.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
+pub mod calls;
+pub mod calm;
 pub mod clients;
 pub mod cluster;
 pub mod faults;
@@ -28,4 +31,7 @@ pub mod plan;
 pub mod process;
 pub mod run;
 pub mod runner;
+pub mod server;
+pub mod servers;
 pub mod trace;
+pub mod watchers;

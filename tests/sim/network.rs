@@ -24,12 +24,16 @@ pub type LinkId = u64;
 #[derive(Clone, Debug)]
 pub enum Payload {
     Control(members::Msg),
-    Frame {
-        part: usize,
-        cluster: ClusterId,
-        head: Head,
-        messages: Page,
-    },
+    Frame(Frame),
+}
+
+/// What a part sends to the same part of another node.
+#[derive(Clone, Debug)]
+pub struct Frame {
+    pub part: usize,
+    pub cluster: ClusterId,
+    pub head: Head,
+    pub page: Page,
 }
 
 impl Payload {
@@ -37,7 +41,7 @@ impl Payload {
     fn lane(&self) -> usize {
         match self {
             Self::Control(_) => 0,
-            Self::Frame { part, .. } => 1 + part,
+            Self::Frame(frame) => 1 + frame.part,
         }
     }
 }
@@ -97,7 +101,7 @@ impl Page {
 }
 
 /// What happens to single messages.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Weather {
     /// The longest delay of a message, in milliseconds.
     pub delay_max: u64,
@@ -161,6 +165,8 @@ pub struct Network {
     /// From where nothing reaches where.
     cuts: BTreeSet<(Place, Place)>,
     pub weather: Weather,
+    /// When the last message arrives that was sent so far, twins aside.
+    busy_until: u64,
 }
 
 impl Network {
@@ -170,6 +176,7 @@ impl Network {
             next: 1,
             cuts: BTreeSet::new(),
             weather: Weather::CALM,
+            busy_until: 0,
         }
     }
 
@@ -184,6 +191,18 @@ impl Network {
 
     pub fn is_whole(&self) -> bool {
         self.cuts.is_empty()
+    }
+
+    /// Whether each message arrives at once, and no slow one is ahead of it.
+    pub fn is_calm(&self, now: u64) -> bool {
+        self.is_whole()
+            && self.weather == Weather::CALM
+            && self.busy_until <= now + Weather::CALM.delay_max
+    }
+
+    /// Whether a connection has not ended.
+    pub fn has(&self, link: LinkId) -> bool {
+        self.links.contains_key(&link)
     }
 
     pub fn cut(&mut self, from: Place, to: Place) {
@@ -294,6 +313,7 @@ impl Network {
             at = at.max(*last);
             *last = at;
         }
+        self.busy_until = self.busy_until.max(at);
         [Some((at, arrival(payload))), twin]
     }
 

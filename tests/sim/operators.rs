@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use statekeeper::protocol::engine::Input;
 use statekeeper::protocol::members;
-use statekeeper::protocol::types::{ClusterId, NodeId, NodeName};
+use statekeeper::protocol::part::Input;
+use statekeeper::protocol::types::{ClusterId, NodeName};
 
-use super::clients::Try;
-use super::cluster::{Cluster, Event, Mend, ToMembers, ToPart};
+use super::cluster::{Cluster, Event, Mend, ToMembers};
 use super::network::Weather;
-use super::process::{ALL, Leaving, Process, key, part_of};
+use super::process::{ALL, Leaving, Process};
 
 impl Cluster {
     /// The line of views that the cluster began with; everybody else's is given up for it.
@@ -34,8 +33,9 @@ impl Cluster {
         };
         process.leaving = Leaving::Quiescing(ALL);
         let id = process.id().clone();
+        self.disturb();
         self.note(|| format!("{id} is asked to leave"));
-        self.tell_parts(p, || ToPart::Input(Input::Quiesce));
+        self.tell_parts(p, &Input::Quiesce);
         self.after(
             5_000,
             Event::ToMembers {
@@ -84,29 +84,5 @@ impl Cluster {
         for process in self.processes.values_mut() {
             process.doom = None;
         }
-    }
-
-    /// Asks a node on behalf of a client.
-    pub fn ask(&mut self, token: u64, of: &Try) {
-        let number = of.process;
-        let (key, request) = (key(of.call.key), of.request());
-        let part = part_of(&key);
-        if let Some(request) = self.give(number, part, &key, token, request) {
-            let hint = self.hint(number, part, token);
-            let input = Input::Request {
-                token,
-                key,
-                request,
-                hint,
-            };
-            self.part(number, part, input);
-        }
-    }
-
-    /// Half of the time a node believes of some member that it owned the key a moment ago.
-    fn hint(&self, number: u64, part: usize, token: u64) -> Option<NodeId> {
-        let view = self.processes.get(&number)?.parts[part].view();
-        let at = token % (2 * view.members.len() as u64);
-        view.ids().nth(usize::try_from(at).ok()?).cloned()
     }
 }

@@ -58,8 +58,13 @@ pub struct Plan {
     pub on_possible_loss: OnPossibleLoss,
     /// In how many percent of the faults a process is paused, whatever else the dice say.
     pub naps: u64,
-    /// Whether servers remember requests that changed nothing, and have them backed up only when they end.
-    pub remembers: bool,
+    /// Whether clients give ids to reads as well, so that each read makes a version.
+    pub reads_have_ids: bool,
+    /// In how many percent of the operations the handler casts to another server or calls it, and in how many of the others it sets a timer.
+    pub casts: u64,
+    pub timers: u64,
+    /// Whether each node waits for the changes of one key.
+    pub has_watchers: bool,
     /// Of a state with so many bytes, only what has changed goes to a keeper.
     pub large_from: usize,
     /// Whether every other node hosts no server types, and passes all requests on.
@@ -120,7 +125,10 @@ impl Plan {
             ring_len: RING_LEN,
             on_possible_loss: OnPossibleLoss::Continue,
             naps: 0,
-            remembers: false,
+            reads_have_ids: false,
+            casts: 0,
+            timers: 0,
+            has_watchers: false,
             large_from: usize::MAX,
             has_frontends: false,
             by_number: false,
@@ -142,6 +150,11 @@ impl Plan {
     /// Whether clients ask again, under ids of their own. Else only nodes do: in some of the runs where servers forget replies early.
     pub fn clients_retry(&self) -> bool {
         self.ring_len == RING_LEN || self.keys.is_multiple_of(2)
+    }
+
+    /// Whether a server handles the requests of all clients long before one of them gives up.
+    pub fn has_quick_servers(&self) -> bool {
+        self.server_delay_max <= 20
     }
 
     /// The machine of the node at that place.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use statekeeper::Status;
 use statekeeper::protocol::PARTS;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::types::{Hosts, Key, Kind};
+use statekeeper::protocol::snapshot;
+use statekeeper::protocol::types::{Key, Kind};
 
+use super::calls::{key, part_of};
 use super::cluster::{Cluster, Event};
 use super::invariants::Healed;
-use super::process::{key, part_of};
 
 /// What happened in a run, and how often.
 pub type Counts = BTreeMap<&'static str, u64>;
@@ -55,11 +55,14 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
         cluster.boot(place);
         cluster.run_until(cluster.now + 200);
     }
-    wait(cluster, FORM_MAX, "the cluster does not form", is_healed)?;
+    wait(cluster, FORM_MAX, "the cluster does not form", |cluster| {
+        cluster.is_healed()
+    })?;
 
     for client in 0..cluster.clients.len() {
         cluster.after(10 * client as u64, Event::Client(client));
     }
+    cluster.after(0, Event::Look);
     cluster.after(500, Event::Fault);
     cluster.network.weather = cluster.plan.weather.clone();
     cluster.run_until(cluster.now + cluster.plan.safety_ms);
@@ -73,7 +76,7 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
         if cluster.now >= forget_at {
             cluster.forget_the_gone();
         }
-        is_healed(cluster)
+        cluster.is_healed()
     })?;
     cluster.clients.stopped = true;
     wait(
@@ -82,8 +85,41 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
         "some client is never answered",
         |cluster| cluster.clients.are_idle(),
     )?;
+    settle(cluster)?;
     probe(cluster)?;
     forget_the_deleted(cluster)
+}
+
+/// Without clients, the servers come to a stop: all timers ring, and no cast and no handler waits for ever.
+fn settle(cluster: &mut Cluster) -> Result<(), String> {
+    let is_idle =
+        |cluster: &mut Cluster| cluster.processes.values().all(|p| p.is_idle(cluster.now));
+    wait(cluster, ANSWER_MAX, "the nodes do not become idle", is_idle)?;
+    let have_rung = |cluster: &mut Cluster| {
+        is_idle(cluster) && !(0..cluster.plan.keys).any(|at| has_timer(cluster, &key(at)))
+    };
+    wait(
+        cluster,
+        ANSWER_MAX,
+        "timers: a timer does not ring",
+        have_rung,
+    )
+}
+
+/// Whether the newest copy of a key has a timer. A node that is no keeper may have an older one.
+fn has_timer(cluster: &Cluster, key: &Key) -> bool {
+    let copies = cluster.processes.values().filter_map(|process| {
+        let engine = process.parts[part_of(key)].engine();
+        let owned = engine
+            .owned_state(key)
+            .map(|(gen_, ver, data)| (gen_, ver, &data[..]));
+        owned.or(engine
+            .record(key)
+            .map(|(gen_, ver, data, ..)| (gen_, ver, data)))
+    });
+    copies
+        .max()
+        .is_some_and(|(.., data)| snapshot::due(data).is_some())
 }
 
 /// Nothing is left of a deleted server after a while, although no node comes or goes.
@@ -101,7 +137,7 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
     let is_gone = |cluster: &mut Cluster, at| {
         let (key, part) = (key(at), part_of(&key(at)));
         cluster.processes.values().all(|process| {
-            let engine = &process.parts[part];
+            let engine = process.parts[part].engine();
             engine.owns(&key).is_none() && engine.record(&key).is_none()
         })
     };
@@ -154,7 +190,8 @@ fn picture(cluster: &Cluster) -> String {
         let parts: Vec<String> = p
             .parts
             .iter()
-            .map(|s| format!("{}{}", s.epoch(), if s.is_complete() { "+" } else { "-" }))
+            .map(|driven| driven.engine())
+            .map(|it| format!("{}{}", it.epoch(), if it.is_complete() { "+" } else { "-" }))
             .collect();
         format!(
             "\n  {} {:?} {} {} {names:?} {parts:?}",
@@ -165,28 +202,6 @@ fn picture(cluster: &Cluster) -> String {
         )
     });
     nodes.collect()
-}
-
-/// All processes are in one view, which has nobody else, and its copies are in place.
-fn is_healed(cluster: &mut Cluster) -> bool {
-    let now = cluster.now;
-    let Some(view) = cluster
-        .processes
-        .values()
-        .next()
-        .map(|p| p.members.view().clone())
-    else {
-        return false;
-    };
-    let has_host = view.members.iter().any(|m| m.hosts == Hosts::ALL);
-    has_host
-        && view.members.len() == cluster.processes.len()
-        && view.members.len() > 1
-        && cluster.processes.values().all(|p| {
-            *p.members.view() == view
-                && p.members.status(p.clock(now)) == Status::Serving
-                && p.is_whole()
-        })
 }
 
 /// Every key is served from every node, with everything that was acknowledged, and has its copies.
@@ -211,6 +226,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         cluster.run_until(cluster.now + 1_000);
         for (at, process, token) in asked {
             if let Some(counted) = cluster.clients.probes.remove(&token).flatten() {
+                cluster.books.timers.of_last_read(&counted)?;
                 healed.read(at, process, counted)?;
             }
         }
@@ -235,7 +251,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         let (key, wanted) = (key(at), processes.len().min(cluster.plan.backups + 1));
         let part = part_of(&key);
         let copies = cluster.processes.values().filter(|p| {
-            let engine = &p.parts[part];
+            let engine = p.parts[part].engine();
             engine.owns(&key).is_some() || engine.record(&key).is_some()
         });
         if !is_empty {

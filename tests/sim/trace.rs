@@ -1,46 +1,49 @@
 //! What happened, for people: one line each, who did what when.
 
-use statekeeper::protocol::engine::{Answer, Input, Msg, Ran, Request};
+use statekeeper::protocol::engine::{Answer, Msg, Ran, Request};
+use statekeeper::protocol::part::Input;
 
-use super::process::{Call, Counted, decode};
+use super::calls::{Asked, Call, Counted, Extra, Reply};
 
 /// What a part is told; none of what is not worth a line.
 pub fn input(input: &Input) -> Option<String> {
     Some(match input {
-        Input::Tick | Input::Refuse => return None,
-        Input::Request {
+        Input::Tick { .. } | Input::Refuse => return None,
+        Input::Call {
             token,
             key,
             request,
-            hint,
-        } => {
-            let hint = hint
-                .as_ref()
-                .map_or(String::new(), |to| format!(", try {to}"));
-            format!("client {token} asks {key:?}: {}{hint}", asked(request))
-        }
-        Input::Ran { key, gen_, ran } => format!("server {key:?} of {gen_} {}", came(ran)),
-        Input::Served {
-            token,
+            ..
+        } => format!("client {token} asks {key:?}: {}", asked(request)),
+        Input::Ran {
             key,
             gen_,
-            request,
             ran,
-        } => format!(
-            "client {token} asked server {key:?} of {gen_}: {} and {}",
-            asked(request),
-            came(ran)
-        ),
-        Input::Install(view) => format!("install {} of {}", view.epoch, view.cluster),
-        Input::Message { from, epoch, msg } => format!("from {from} in {epoch}: {}", message(msg)),
+            direct,
+        } => match direct {
+            None => format!("server {key:?} of {gen_} {}", came(ran)),
+            Some((token, request)) => format!(
+                "client {token} asked server {key:?} of {gen_}: {} and {}",
+                asked(request),
+                came(ran)
+            ),
+        },
+        Input::Casts { key, ver, .. } => format!("server {key:?} casts after version {ver}"),
+        Input::LastWords { key, .. } => format!("server {key:?} says its last words"),
+        Input::Rest { key, .. } => format!("server {key:?} may rest"),
+        Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
+        Input::Dissolve { me, .. } => format!("go on as {me}"),
         Input::Locate { .. }
         | Input::List { .. }
         | Input::Cancel { .. }
+        | Input::AnsweredEarly { .. }
+        | Input::AwaitBackup { .. }
         | Input::Exited { .. }
         | Input::Restart { .. }
-        | Input::Rest { .. }
         | Input::Heal
-        | Input::Linked
+        | Input::LinkUp
+        | Input::LinkDown(_)
+        | Input::NotSent(_)
         | Input::Calm(_)
         | Input::Leased
         | Input::Quiesce => format!("{input:?}"),
@@ -100,10 +103,17 @@ pub fn message(msg: &Msg) -> String {
 }
 
 fn asked(request: &Request) -> String {
-    let asked = request.condemned().map_or(request.call(), |(_, call)| call);
     let Call {
-        op, is_read, fails, ..
-    } = decode(asked);
+        op,
+        is_read,
+        fails,
+        extra,
+        ..
+    } = match Asked::of(request) {
+        Asked::Call(call) => call,
+        Asked::Timer(_) => return "ring".to_owned(),
+        Asked::Watch => return "watch".to_owned(),
+    };
     let what = match (is_read, fails) {
         (_, true) => "fail",
         (true, false) => "read",
@@ -117,7 +127,10 @@ fn asked(request: &Request) -> String {
             " without an id"
         },
     );
-    format!("{what} {op}{again}{id}")
+    match extra {
+        Extra::None => format!("{what} {op}{again}{id}"),
+        _ => format!("{what} {op}{again}{id}, {extra:?}"),
+    }
 }
 
 fn told(reply: &[u8]) -> String {
@@ -127,7 +140,10 @@ fn told(reply: &[u8]) -> String {
         count,
         failed,
         ..
-    } = decode(reply);
+    } = match Reply::read(reply) {
+        Reply::Counted(counted) => counted,
+        other => return format!("{other:?}"),
+    };
     if failed {
         format!("{op} fails, and sees {count}")
     } else if is_read {

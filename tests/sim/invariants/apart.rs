@@ -3,7 +3,7 @@
 
 use statekeeper::protocol::types::NodeId;
 
-use super::super::process::Counted;
+use super::super::calls::Counted;
 use super::Verdict;
 
 /// Where the copies of a key are when its owner answers.

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::super::process::Counted;
+use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
 /// I4 and I5 of `statekeeper::protocol`: after quiet time every key is served from every active node, by the same server, and has

@@ -4,9 +4,11 @@
 //! healing) and says what is wrong. The books pass the events on, and keep what it said.
 
 mod apart;
+mod casts;
 mod deleted;
 mod exactly_once;
 mod healed;
+pub mod hints;
 mod lease;
 mod no_loss;
 mod one_acker;
@@ -15,6 +17,8 @@ mod one_owner;
 mod one_view;
 mod possible_loss;
 mod reads_linearizable;
+mod timers;
+mod watchers;
 
 use std::collections::BTreeMap;
 
@@ -22,15 +26,12 @@ use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, NodeId};
 use statekeeper::protocol::view::View;
 
-use super::process::{Call, Counted, key};
+use super::calls::{Call, Counted, News, OpId, key};
 
 pub use apart::Copies;
 pub use healed::Healed;
 use one_view::OneView;
 pub use possible_loss::PossibleLoss;
-
-/// Numbers operations of clients.
-pub type OpId = u64;
 
 /// What an invariant says to an event.
 pub type Verdict = Result<(), String>;
@@ -41,6 +42,8 @@ pub enum End {
     Open,
     /// Answered: the count after it.
     Acked(u64),
+    /// A retry heard that it was carried out, and that its reply is forgotten.
+    CarriedOut,
     /// Every try was refused as not carried out.
     Refused,
     /// The client gave up; it may have been carried out.
@@ -73,6 +76,9 @@ pub struct Invariants {
     lease: lease::Lease,
     reads: reads_linearizable::ReadsLinearizable,
     pub deleted: deleted::Deleted,
+    pub casts: casts::Casts,
+    pub timers: timers::Timers,
+    pub watchers: watchers::Watchers,
     /// What is wrong.
     pub violations: Vec<String>,
 }
@@ -142,28 +148,42 @@ impl Invariants {
         }
     }
 
-    /// A node answers, as the owner of that key.
-    pub fn owner_answers(
+    /// A node acknowledges a write, as the owner of that key.
+    pub fn owner_acks(
         &mut self,
         view: &View,
         node: &NodeId,
         counted: &Counted,
         copies: Option<&Copies>,
     ) {
-        let verdict = self
-            .lease
-            .may_answer(node, self.one_view.latest(view.cluster));
-        self.judge(verdict);
-        if counted.is_read {
-            return;
-        }
         let verdict = self.one_acker.acks(view, &key(counted.key), node);
         self.judge(verdict);
         let verdict = apart::acks(node, counted, copies);
         self.judge(verdict);
     }
 
-    /// A node of that view has a lease, so it may answer.
+    /// A node lets one of its servers tell another server of its state.
+    pub fn news_leaves(
+        &mut self,
+        node: &NodeId,
+        news: News,
+        is_leased: bool,
+        copies: Option<&Copies>,
+    ) {
+        self.judge(casts::leaves(node, news, is_leased, copies));
+    }
+
+    /// The call of a timer has appended itself to this log.
+    pub fn timer_rings(&mut self, due_ms: u64, now_ms: u64, log: &[OpId]) {
+        self.judge(timers::rings(due_ms, now_ms, log));
+    }
+
+    /// Nothing has disturbed the cluster `since` then.
+    pub fn is_calm(&mut self, since: u64, now: u64) {
+        self.judge(self.watchers.is_calm(since, now));
+    }
+
+    /// A node of that view has a lease, or answers as if it had one.
     pub fn is_leased(&mut self, view: &View, node: &NodeId) {
         let verdict = self
             .lease
@@ -245,6 +265,7 @@ impl Invariants {
         if !self.losses.allowed {
             let verdict = no_loss::of_log(key, &ops, log);
             self.judge(verdict);
+            self.judge(self.casts.of_log(key, log));
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{End, OpId, Verdict};
 /// What was acknowledged and is not in the log of its key.
 pub fn missing(ops: &[(OpId, End)], log: &[OpId]) -> Vec<OpId> {
     ops.iter()
-        .filter(|(id, end)| matches!(end, End::Acked(_)) && !log.contains(id))
+        .filter(|(id, end)| matches!(end, End::Acked(_) | End::CarriedOut) && !log.contains(id))
         .map(|(id, _)| *id)
         .collect()
 }

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::super::process::Counted;
+use super::super::calls::Counted;
 use super::{Op, OpId, Verdict};
 
 /// Answers are linearizable per key, reads included (`statekeeper::protocol`, 'Lease': why reads need it as well).

@@ -1,0 +1,53 @@
+//! Knows since when nothing has disturbed the cluster. Some promises hold only for such times.
+
+use statekeeper::Status;
+use statekeeper::protocol::types::Hosts;
+
+use super::cluster::{Cluster, Event};
+use super::process::{LATENCY_MAX, Leaving, Process};
+
+/// The time between two looks at the cluster.
+const LOOK_MS: u64 = 200;
+
+impl Cluster {
+    /// Notes a fault, a new view or the end of a link.
+    pub(super) fn disturb(&mut self) {
+        self.calm_since = None;
+    }
+
+    /// Notes whether the cluster is calm, and judges what it owes then.
+    pub(super) fn look(&mut self) {
+        self.calm_since = self.is_calm().then(|| self.calm_since.unwrap_or(self.now));
+        if let Some(since) = self.calm_since {
+            self.books.is_calm(since, self.now);
+        }
+        self.after(LOOK_MS, Event::Look);
+    }
+
+    fn is_calm(&self) -> bool {
+        let is_well = |p: &Process| {
+            let links = p.links.values().filter(|link| self.network.has(**link));
+            p.paused_until < self.now
+                && p.passed.max(self.now + p.latency) <= self.now + LATENCY_MAX
+                && p.leaving == Leaving::No
+                && links.count() + 1 == self.processes.len()
+        };
+        self.network.is_calm(self.now) && self.processes.values().all(is_well) && self.is_healed()
+    }
+
+    /// Whether all processes are in one view, which has nobody else, and its copies are in place.
+    pub fn is_healed(&self) -> bool {
+        let Some(view) = self.processes.values().next().map(|p| p.members.view()) else {
+            return false;
+        };
+        let has_host = view.members.iter().any(|m| m.hosts == Hosts::ALL);
+        has_host
+            && view.members.len() == self.processes.len()
+            && view.members.len() > 1
+            && self.processes.values().all(|p| {
+                p.members.view() == view
+                    && p.members.status(p.clock(self.now)) == Status::Serving
+                    && p.is_whole()
+            })
+    }
+}

@@ -1,0 +1,39 @@
+//! **Ringing** of `statekeeper::protocol`: the call of a timer changes the state once, and not before its time. After healing, every timer
+//! of a surviving state has rung, unless its call was condemned.
+
+use std::collections::BTreeSet;
+
+use super::super::calls::Counted;
+use super::{OpId, Verdict};
+
+/// The operations whose timers were condemned.
+#[derive(Debug, Default)]
+pub struct Timers(BTreeSet<OpId>);
+
+impl Timers {
+    pub fn condemned(&mut self, op: OpId) {
+        self.0.insert(op);
+    }
+
+    /// A key is read after healing, when no backup has a timer any more.
+    pub fn of_last_read(&self, Counted { key, timer, .. }: &Counted) -> Verdict {
+        match timer.filter(|op| !self.0.contains(op)) {
+            Some(op) => Err(format!(
+                "timers: the timer of operation {op} of key {key} is gone, and has not rung"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The call of a timer has appended itself to this log.
+pub fn rings(due_ms: u64, now_ms: u64, log: &[OpId]) -> Verdict {
+    let (ring, before) = log.split_last().expect("the call is in the log");
+    if before.contains(ring) {
+        return Err(format!("timers: {ring} has rung twice: {log:?}"));
+    }
+    if now_ms < due_ms {
+        return Err(format!("timers: {ring} rings {} ms early", due_ms - now_ms));
+    }
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! **Watchers** of `statekeeper::protocol`: a node that has asked for the version of a server is told of the next change without asking
+//! again, if nothing has disturbed the cluster since it asked.
+
+use std::collections::BTreeMap;
+
+use super::Verdict;
+
+/// How much later than a client the watcher may hear of a change. The owner tells both at once.
+const TOLD_WITHIN_MS: u64 = 100;
+
+/// The nodes that have not been told of a change since they last asked, by process.
+#[derive(Debug, Default)]
+pub struct Watchers(BTreeMap<u64, Watch>);
+
+#[derive(Debug)]
+struct Watch {
+    key: usize,
+    asked_at: u64,
+    /// How many operations the key had by the answer.
+    count: Option<u64>,
+    /// When a client first saw more of them.
+    changed_at: Option<u64>,
+}
+
+impl Watchers {
+    pub fn asks(&mut self, process: u64, key: usize, now: u64) {
+        self.0.insert(
+            process,
+            Watch {
+                key,
+                asked_at: now,
+                count: None,
+                changed_at: None,
+            },
+        );
+    }
+
+    /// The watcher of a process has its answer.
+    pub fn sees(&mut self, process: u64, count: u64) {
+        if let Some(watch) = self.0.get_mut(&process) {
+            watch.count = Some(count);
+        }
+    }
+
+    /// A client sees that a key has so many operations.
+    pub fn client_sees(&mut self, key: usize, count: u64, now: u64) {
+        for watch in self.0.values_mut() {
+            if watch.key == key && watch.count.is_some_and(|seen| seen < count) {
+                watch.changed_at.get_or_insert(now);
+            }
+        }
+    }
+
+    /// A process is told of a change. Returns when it asked, unless it was told before.
+    pub fn told(&mut self, process: u64) -> Option<u64> {
+        self.0.remove(&process).map(|watch| watch.asked_at)
+    }
+
+    /// Nothing has disturbed the cluster `since` then.
+    pub fn is_calm(&self, since: u64, now: u64) -> Verdict {
+        for (
+            process,
+            Watch {
+                key,
+                asked_at,
+                changed_at,
+                ..
+            },
+        ) in &self.0
+        {
+            if let Some(at) = changed_at.filter(|at| *asked_at > since && now > at + TOLD_WITHIN_MS)
+            {
+                return Err(format!(
+                    "watchers: process {process} asked for key {key} at {asked_at}, and is not told of the change at {at}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

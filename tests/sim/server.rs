@@ -1,0 +1,231 @@
+//! A running server: a list of the operations that were applied. The shipped [`Backup`] counts its versions, recognises retries and
+//! keeps its timer.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+use statekeeper::protocol::engine::{Ran, Request};
+use statekeeper::protocol::part::{Backup, Change, Failure, NewTimer, Retry};
+use statekeeper::protocol::snapshot::Timer;
+use statekeeper::protocol::types::{ClusterId, Epoch};
+
+use super::calls::{Asked, Call, Counted, Extra, News, OpId, Reply, Sort, decode, encode, ring_of};
+use super::plan::Plan;
+
+/// One life of a server on one node.
+#[derive(Debug)]
+pub struct Server {
+    pub gen_: Epoch,
+    pub instance: u64,
+    /// The requests that wait. Those that came past the part have the token of their client.
+    pub queue: VecDeque<(Option<u64>, Request)>,
+    /// In which view the keepers have which version.
+    pub readable: Option<(ClusterId, Epoch, u64)>,
+    /// Whether the handler of the oldest request has made its call to another server.
+    pub has_called: bool,
+    pub backup: Backup,
+    state: State,
+}
+
+/// What the handlers work on.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct State {
+    log: Vec<OpId>,
+    /// The operation whose timer has not rung yet. No handler replaces a timer, so each one must ring.
+    timer: Option<OpId>,
+}
+
+/// What happened in a request, beside its outcome.
+#[derive(Debug)]
+pub enum Incident {
+    /// The handler panicked, which ends the server.
+    Crashed,
+    /// The handler casts this news to the key `to`.
+    Casts { to: usize, news: News },
+    /// The handler has heard of the state of another server.
+    Heard(News),
+    /// The handler has got the call of a timer that was due at that time.
+    Rang { due_ms: u64 },
+    /// The timer of this operation ends without its handler, since two nodes died with its call.
+    TimerCondemned(OpId),
+}
+
+impl Server {
+    pub fn start(gen_: Epoch, instance: u64, data: &[u8], ver: u64, plan: &Plan) -> Self {
+        let backup = Backup::read(data, ver).expect("it is whole");
+        Self {
+            gen_,
+            instance,
+            queue: VecDeque::new(),
+            readable: None,
+            has_called: false,
+            state: backup.state().map(|it| decode(it)).unwrap_or_default(),
+            backup: backup.for_checks(plan.ring_len as u8, plan.planted),
+        }
+    }
+
+    pub fn log(&self) -> &[OpId] {
+        &self.state.log
+    }
+
+    /// The key that the handler of the oldest request calls before it goes on, and what it tells there.
+    pub fn wants_to_call(&self) -> Option<(usize, News)> {
+        let (_, request) = self.queue.front()?;
+        let Asked::Call(Call {
+            key,
+            extra: Extra::Call { to },
+            ..
+        }) = Asked::of(request)
+        else {
+            return None;
+        };
+        let is_handled = request.condemned().is_none() && self.backup.of_retry(request).is_none();
+        (is_handled && !self.has_called).then(|| (to, self.news(key)))
+    }
+
+    /// Handles a request. `failed` has the operations on which a handler has failed.
+    pub fn serve(
+        &mut self,
+        request: &Request,
+        now_ms: u64,
+        failed: &mut BTreeSet<OpId>,
+    ) -> (Ran, Option<Incident>) {
+        self.has_called = false;
+        if let Some(retry) = self.backup.of_retry(request) {
+            return (of_retry(retry), None);
+        }
+        if let Some((_, call)) = request.condemned() {
+            return self.refuse(request, call, now_ms);
+        }
+        let reply = match Asked::of(request) {
+            Asked::Call(call) if call.fails && failed.insert(call.op) => {
+                let crashes = Sort::of(call.key) == Sort::Fragile;
+                let failure = if crashes {
+                    Failure::Crash
+                } else {
+                    Failure::Final
+                };
+                let ran = self.fail(request, &self.counted(&call, true), failure, now_ms);
+                return (ran, crashes.then_some(Incident::Crashed));
+            }
+            Asked::Call(call) => return self.handle(request, &call, now_ms),
+            Asked::Timer(at_ms) => match self.backup.due_timer(at_ms) {
+                Some(timer) => {
+                    self.backup.end_timer();
+                    self.state.timer = None;
+                    let (ran, _) = self.handle(request, &decode(&timer.call), now_ms);
+                    return (ran, Some(Incident::Rang { due_ms: timer.due }));
+                }
+                None => Reply::Bare { failed: false },
+            },
+            Asked::Watch => Reply::Version(self.state.log.len() as u64),
+        };
+        (
+            self.write(request, &reply, Change::None, NewTimer::Same, now_ms),
+            None,
+        )
+    }
+
+    /// The handler, when it succeeds.
+    fn handle(&mut self, request: &Request, call: &Call, now_ms: u64) -> (Ran, Option<Incident>) {
+        let mut timer = NewTimer::Same;
+        if call.deletes {
+            self.state = State::default();
+        } else if !call.is_read {
+            self.state.log.push(call.op);
+            if let (Extra::Timer { after_ms }, None) = (call.extra, self.state.timer) {
+                self.state.timer = Some(call.op);
+                let ring = encode(&Call::write(call.key, ring_of(call.op)));
+                timer = NewTimer::Is(Some(Box::new(Timer::new(
+                    now_ms + after_ms,
+                    after_ms,
+                    ring,
+                ))));
+            }
+        }
+        // As in the program, the first call writes the state even if it only reads.
+        let change = match (call.deletes, self.backup.state().is_some()) {
+            (true, true) => Change::Deleted,
+            (true, false) => Change::None,
+            (false, true) if call.is_read => Change::None,
+            (false, _) => Change::State(encode(&self.state)),
+        };
+        let ran = self.write(request, &self.counted(call, false), change, timer, now_ms);
+        let incident = match call.extra {
+            Extra::Cast { to } => Some(Incident::Casts {
+                to,
+                news: self.news(call.key),
+            }),
+            Extra::Hear(news) => Some(Incident::Heard(news)),
+            Extra::None | Extra::Call { .. } | Extra::Timer { .. } => None,
+        };
+        (ran, incident)
+    }
+
+    /// Lets a condemned request fail without its handler.
+    fn refuse(&mut self, request: &Request, call: &[u8], now_ms: u64) -> (Ran, Option<Incident>) {
+        let bare = Reply::Bare { failed: true };
+        let (reply, timer) = match Asked::of(request) {
+            Asked::Call(call) => (self.counted(&call, true), None),
+            Asked::Timer(at_ms) => (bare, self.backup.due_timer(at_ms).and(self.state.timer)),
+            Asked::Watch => (bare, None),
+        };
+        self.backup.skip_timer(call);
+        let ran = self.fail(request, &reply, Failure::Final, now_ms);
+        (ran, timer.map(Incident::TimerCondemned))
+    }
+
+    fn write(
+        &mut self,
+        request: &Request,
+        reply: &Reply,
+        change: Change,
+        timer: NewTimer,
+        now_ms: u64,
+    ) -> Ran {
+        let reply = reply.write();
+        let data = self.backup.write(request, &reply, change, timer, || now_ms);
+        let data = data.expect("the backup has room");
+        Ran::Done { reply, data }
+    }
+
+    fn fail(&mut self, request: &Request, reply: &Reply, failure: Failure, now_ms: u64) -> Ran {
+        let reply = reply.write();
+        let data = self.backup.fail(request, &reply, failure, || now_ms);
+        Ran::Done { reply, data }
+    }
+
+    fn counted(&self, call: &Call, failed: bool) -> Reply {
+        let State { log, timer } = &self.state;
+        let is_read = call.is_read || failed;
+        Reply::Counted(Counted {
+            key: call.key,
+            op: call.op,
+            is_read,
+            count: log.len() as u64,
+            log: if is_read { log.clone() } else { Vec::new() },
+            failed,
+            timer: *timer,
+        })
+    }
+
+    fn news(&self, key: usize) -> News {
+        News {
+            key,
+            ver: self.backup.ver(),
+            count: self.state.log.len(),
+            last: self.state.log.last().copied(),
+        }
+    }
+}
+
+/// The outcome of a request that the server has seen before.
+fn of_retry(retry: Retry) -> Ran {
+    let reply = match retry {
+        Retry::Replied(reply) => reply,
+        Retry::CarriedOut => Reply::Bare { failed: false }.write(),
+        Retry::Failed => Reply::Bare { failed: true }.write(),
+        Retry::Unknown => return Ran::Unknown,
+    };
+    Ran::Done { reply, data: None }
+}

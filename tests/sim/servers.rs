@@ -1,0 +1,333 @@
+//! Runs the servers of a node: starts and ends them, gives them their requests, and tells their parts what came of these.
+
+use statekeeper::protocol::engine::{Answer, Ran, Request};
+use statekeeper::protocol::part::{Cast, Input};
+use statekeeper::protocol::types::{Epoch, Key};
+
+use super::calls::{Asked, Call, Extra, News, key, part_of};
+use super::clients::PATIENCE;
+use super::cluster::{Cluster, Event};
+use super::process::Leaving;
+use super::server::{Incident, Server};
+
+impl Cluster {
+    pub(super) fn server(&mut self, p: u64, key: &Key) -> Option<&mut Server> {
+        self.processes.get_mut(&p)?.servers.get_mut(key)
+    }
+
+    /// That life of a server, unless it has ended.
+    fn instance(&mut self, p: u64, key: &Key, instance: u64) -> Option<&mut Server> {
+        self.server(p, key).filter(|it| it.instance == instance)
+    }
+
+    pub(super) fn start_server(&mut self, p: u64, key: Key, gen_: Epoch, ver: u64, data: &[u8]) {
+        self.stop_server(p, &key);
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let driven = &process.parts[part_of(&key)];
+        self.books.owns(driven.engine().view(), &key, &driven.me);
+        process.instances += 1;
+        let server = Server::start(gen_, process.instances, data, ver, &self.plan);
+        process.servers.insert(key, server);
+    }
+
+    /// Ends a server. Its part gets the requests that the server had from clients and did not handle.
+    pub(super) fn stop_server(&mut self, p: u64, key: &Key) {
+        let process = self.processes.get_mut(&p);
+        let Some(server) = process.and_then(|process| process.servers.remove(key)) else {
+            return;
+        };
+        for (token, request) in server.queue {
+            if let Some(token) = token {
+                let call = Input::Call {
+                    token,
+                    key: key.clone(),
+                    request,
+                    is_inside: false,
+                };
+                self.tell_part(p, part_of(key), call);
+            }
+        }
+    }
+
+    /// Whether a client of this node finds the server running, and calls it past its part.
+    pub(super) fn calls_directly(&mut self, p: u64, key: &Key) -> bool {
+        let process = self.processes.get(&p);
+        process.is_some_and(|it| it.leaving == Leaving::No && it.servers.contains_key(key))
+            && self.dice.percent(60)
+    }
+
+    /// Queues a request at a running server. `token`: the client, if it calls past the part.
+    pub(super) fn queue(&mut self, p: u64, key: Key, token: Option<u64>, request: Request) {
+        let server = self.server(p, &key).expect("the server runs");
+        server.queue.push_back((token, request));
+        if server.queue.len() == 1 {
+            self.run_soon(p, key);
+        }
+    }
+
+    fn run_soon(&mut self, p: u64, key: Key) {
+        if let Some(server) = self.server(p, &key).filter(|it| !it.queue.is_empty()) {
+            let run = Event::Run {
+                process: p,
+                instance: server.instance,
+                key,
+            };
+            let delay = self.dice.between(0, self.plan.server_delay_max);
+            self.after(delay, run);
+        }
+    }
+
+    /// A server gets to its oldest request, or is killed just before.
+    pub(super) fn run_server(&mut self, p: u64, key: Key, instance: u64) {
+        let now_ms = self.wall_clock_ms();
+        let server = self
+            .processes
+            .get_mut(&p)
+            .and_then(|it| it.servers.get_mut(&key));
+        let Some(server) = server.filter(|it| it.instance == instance) else {
+            return;
+        };
+        if self.dice.percent(self.plan.server_ends) {
+            return self.server_ends(p, key, instance);
+        }
+        if server.wants_to_call().is_some() {
+            return self.await_backup(p, key);
+        }
+        let (token, request) = server.queue.pop_front().expect("a request waits");
+        let (ran, incident) = server.serve(&request, now_ms, &mut self.clients.failed);
+        let gen_ = server.gen_;
+        if let Some(Incident::Rang { due_ms }) = incident {
+            self.books.timer_rings(due_ms, now_ms, server.log());
+        }
+        self.run_soon(p, key.clone());
+        self.report(p, key.clone(), ran, token.map(|token| (token, request)));
+        match incident {
+            Some(Incident::Crashed) => self.server_ends(p, key, instance),
+            Some(Incident::Casts { to, news }) if self.instance(p, &key, instance).is_some() => {
+                self.count("casts of handlers");
+                let (ver, casts) = (news.ver, vec![self.telling(to, news)]);
+                self.part(
+                    p,
+                    part_of(&key),
+                    Input::Casts {
+                        key,
+                        gen_,
+                        ver,
+                        casts,
+                    },
+                );
+            }
+            Some(Incident::Heard(news)) => {
+                self.count("news heard by servers");
+                self.books.casts.heard(news);
+            }
+            Some(Incident::Rang { .. }) => self.count("timers rung"),
+            Some(Incident::TimerCondemned(op)) => {
+                self.count("timers condemned");
+                self.books.timers.condemned(op);
+            }
+            Some(Incident::Casts { .. }) | None => {}
+        }
+    }
+
+    /// Passes on an outcome: to the client if the server may answer by itself, otherwise to the part.
+    fn report(&mut self, p: u64, key: Key, ran: Ran, direct: Option<(u64, Request)>) {
+        let (process, part) = (&self.processes[&p], part_of(&key));
+        let server = &process.servers[&key];
+        if let (Ran::Done { reply, data: None }, Some((token, _))) = (&ran, &direct)
+            && process.server_may_answer(self.now, server)
+        {
+            self.count("reads answered by servers");
+            let answer = Answer::Reply(reply.clone());
+            self.owner_answers(p, part, &answer);
+            return self.answer_client(*token, &answer);
+        }
+        let gen_ = server.gen_;
+        self.part(
+            p,
+            part,
+            Input::Ran {
+                key,
+                gen_,
+                ran,
+                direct,
+            },
+        );
+    }
+
+    /// A handler is about to call another server. Its own server stands still until the part lets it.
+    fn await_backup(&mut self, p: u64, key: Key) {
+        let token = self.clients.token();
+        let process = self.processes.get_mut(&p).expect("the server runs");
+        let server = &process.servers[&key];
+        let (gen_, ver) = (server.gen_, server.backup.ver());
+        process
+            .handlers
+            .insert(token, (key.clone(), server.instance));
+        self.part(
+            p,
+            part_of(&key),
+            Input::AwaitBackup {
+                token,
+                key,
+                gen_,
+                ver,
+            },
+        );
+        if self
+            .processes
+            .get(&p)
+            .is_some_and(|it| it.handlers.contains_key(&token))
+        {
+            self.count("handlers held back");
+        }
+    }
+
+    /// The part answers a handler that waits. The handler makes its call, and needs no reply. Only the handler of a server that has
+    /// ended may wait in vain: any other server would stand still for ever, and the run would fail.
+    pub(super) fn end_wait(&mut self, p: u64, token: u64, is_backed_up: bool) {
+        let process = self.processes.get_mut(&p);
+        let Some((key, instance)) = process.and_then(|it| it.handlers.remove(&token)) else {
+            return self
+                .books
+                .violate("casts: a part answers a handler that does not wait");
+        };
+        if !is_backed_up {
+            return self.count("handlers that waited in vain");
+        }
+        if let Some(server) = self.instance(p, &key, instance) {
+            let (to, news) = server.wants_to_call().expect("the handler waits");
+            server.has_called = true;
+            let call = self.telling(to, news);
+            self.call_inside(p, call);
+            self.run_soon(p, key);
+        }
+    }
+
+    /// A write to the key `to` that carries news.
+    fn telling(&mut self, to: usize, news: News) -> Cast {
+        let call = Call {
+            extra: Extra::Hear(news),
+            ..Call::write(to, self.clients.op())
+        };
+        Cast {
+            key: key(to),
+            request: call.request(None),
+        }
+    }
+
+    /// Makes the call of a handler or of a timer. Nobody reads its answer.
+    pub(super) fn call_inside(&mut self, p: u64, Cast { key, request }: Cast) {
+        if let Asked::Call(Call {
+            extra: Extra::Hear(news),
+            ..
+        }) = Asked::of(&request)
+        {
+            self.news_leaves(p, news);
+        }
+        let (token, part) = (self.clients.token(), part_of(&key));
+        let input = Input::Cancel {
+            token,
+            key: key.clone(),
+        };
+        self.tell_part(
+            p,
+            part,
+            Input::Call {
+                token,
+                key,
+                request,
+                is_inside: true,
+            },
+        );
+        self.after(
+            PATIENCE,
+            Event::ToPart {
+                process: p,
+                part,
+                input,
+            },
+        );
+    }
+
+    /// Offers servers for rest: the idle ones that have no state, and any others by chance.
+    pub(super) fn doze(&mut self, p: u64, part: usize) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let mut offered = std::mem::take(&mut process.parts[part].stateless);
+        offered.retain(|(key, _)| {
+            process
+                .servers
+                .get(key)
+                .is_none_or(|it| it.queue.is_empty())
+        });
+        if self.plan.rests > 0 {
+            let owned = process.parts[part].owned().into_iter();
+            offered.extend(owned.filter(|_| self.naps.percent(self.plan.rests)));
+        }
+        for (key, gen_) in offered {
+            self.rest(p, key, gen_);
+        }
+    }
+
+    fn rest(&mut self, p: u64, key: Key, gen_: Epoch) {
+        let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
+        let words = self
+            .server(p, &key)
+            .and_then(|it| it.backup.last_words(|| now_ms));
+        if words.is_some() {
+            self.count("last words");
+        }
+        self.part(
+            p,
+            part,
+            Input::Rest {
+                key: key.clone(),
+                gen_,
+                words,
+            },
+        );
+        if let Some(driven) = self.processes.get(&p).map(|process| &process.parts[part])
+            && driven.engine().owns(&key).is_none()
+        {
+            self.books.rests(driven.engine().view(), &key, &driven.me);
+            self.count("rests");
+        }
+    }
+
+    /// A server crashes or is killed. Its supervisor restarts it, or the next request does.
+    fn server_ends(&mut self, p: u64, key: Key, instance: u64) {
+        let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
+        let Some(server) = self.instance(p, &key, instance) else {
+            return;
+        };
+        let gen_ = server.gen_;
+        if let Some(words) = server.backup.last_words(|| now_ms) {
+            self.count("last words");
+            let key = key.clone();
+            self.part(p, part, Input::LastWords { key, gen_, words });
+        }
+        self.count("servers ended");
+        self.stop_server(p, &key);
+        let again = self.dice.percent(50);
+        if again {
+            let delay = 5 + self.dice.between(0, self.plan.server_delay_max);
+            let input = Input::Restart {
+                key: key.clone(),
+                gen_,
+            };
+            self.after(
+                delay,
+                Event::ToPart {
+                    process: p,
+                    part,
+                    input,
+                },
+            );
+        }
+        self.part(p, part, Input::Exited { key, gen_, again });
+    }
+}

@@ -1,0 +1,108 @@
+//! Clients that wait for changes. In some runs, each node follows one key as the program does: it asks for the version again when it is told
+//! of a change, with each new view, and from time to time.
+
+use statekeeper::protocol::engine::Answer;
+use statekeeper::protocol::part::{ASKED_AGAIN_MS, Input, requests};
+
+use super::calls::{Reply, key, part_of};
+use super::clients::PATIENCE;
+use super::cluster::{Cluster, Event};
+
+/// How long a node waits before it asks again after a refusal.
+const PAUSE_MS: u64 = 500;
+
+/// Follows the version of one key at one node.
+#[derive(Debug)]
+pub struct Watcher {
+    key: usize,
+    /// The question that has no answer yet.
+    token: Option<u64>,
+    /// When the node gives that question up, or asks again without news.
+    until: u64,
+    /// Whether a change or a view has come since the node last asked.
+    has_news: bool,
+}
+
+impl Watcher {
+    pub fn new(key: usize) -> Self {
+        Self {
+            key,
+            token: None,
+            until: 0,
+            has_news: false,
+        }
+    }
+}
+
+impl Cluster {
+    fn watcher(&mut self, p: u64) -> Option<&mut Watcher> {
+        self.processes.get_mut(&p)?.watcher.as_mut()
+    }
+
+    /// Asks for the version, if it is time.
+    pub(super) fn follow(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let is_due = |it: &&mut Watcher| self.now >= it.until || it.has_news && it.token.is_none();
+        let Some(watcher) = process.watcher.as_mut().filter(is_due) else {
+            return;
+        };
+        let (at, given_up) = (watcher.key, watcher.token);
+        let token = (!self.clients.stopped).then(|| self.clients.token());
+        (watcher.token, watcher.until, watcher.has_news) = (token, self.now + PATIENCE, false);
+        let (key, request) = (key(at), requests::watch(&process.id().name));
+        let part = part_of(&key);
+        if let Some(token) = given_up {
+            let key = key.clone();
+            self.part(p, part, Input::Cancel { token, key });
+        }
+        if let Some(token) = token {
+            self.books.watchers.asks(p, at, self.now);
+            self.part(
+                p,
+                part,
+                Input::Call {
+                    token,
+                    key,
+                    request,
+                    is_inside: false,
+                },
+            );
+        }
+    }
+
+    /// Takes an answer, if the watcher of that process waits for it.
+    pub(super) fn answer_watcher(&mut self, p: u64, token: u64, answer: &Answer) {
+        let now = self.now;
+        let Some(watcher) = self.watcher(p).filter(|it| it.token == Some(token)) else {
+            return;
+        };
+        (watcher.token, watcher.until) = (None, now + PAUSE_MS);
+        if let Some(Reply::Version(count)) = Reply::of(answer) {
+            watcher.until = now + ASKED_AGAIN_MS;
+            self.books.watchers.sees(p, count);
+        }
+        self.pass(p, Event::Follow(p));
+    }
+
+    /// A part says that the followed key has changed.
+    pub(super) fn hear_change(&mut self, p: u64) {
+        let asked_at = self.books.watchers.told(p);
+        self.count(
+            match self.calm_since.is_some() && asked_at > self.calm_since {
+                true => "changes told in calm times",
+                false => "changes told in other times",
+            },
+        );
+        self.wake_watcher(p);
+    }
+
+    /// Has the watcher of that process ask again.
+    pub(super) fn wake_watcher(&mut self, p: u64) {
+        if let Some(watcher) = self.watcher(p) {
+            watcher.has_news = true;
+            self.pass(p, Event::Follow(p));
+        }
+    }
+}
