@@ -277,7 +277,9 @@ impl Engine {
     /// The version of a server that all its keepers have. None if this node does not own the server in that generation.
     pub fn backed_up(&self, key: &Key, gen_: Epoch) -> Option<u64> {
         let own = self.own(key).filter(|own| own.gen_ == gen_)?;
-        Some(own.acked().unwrap_or(0))
+        // A sole active member has no keepers. Nor has it any in the next view, until the sweep comes to this key.
+        let lacks_keepers = own.keepers.is_empty() && self.backups > 0;
+        Some(own.acked().filter(|_| !lacks_keepers).unwrap_or(0))
     }
 
     /// Replaces the state of a server by one that has the same version, and remembers more requests. They changed nothing, so

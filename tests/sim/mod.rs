@@ -31,6 +31,7 @@ pub mod plan;
 pub mod process;
 pub mod run;
 pub mod runner;
+mod scenes;
 pub mod server;
 pub mod servers;
 pub mod trace;
