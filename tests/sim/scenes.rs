@@ -2,25 +2,27 @@
 
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
-use statekeeper::protocol::part::{Cast, Effect, Input, Leased, Part, Settings, requests};
-use statekeeper::protocol::types::{ClusterId, Member, NodeId};
+use statekeeper::protocol::part::{
+    Arrived, Backup, Cast, Change, Effect, Input, Leased, NewTimer, OpenLinks, Part, Settings,
+    requests,
+};
+use statekeeper::protocol::snapshot::Timer;
+use statekeeper::protocol::types::{ClusterId, Key, Member, NodeId};
 use statekeeper::protocol::view::View;
 
 use super::calls::key;
+use super::network::Page;
 
 /// The only other member begins to leave while a handler runs. The owner has a lease, and nobody to keep the change.
 #[test]
 fn a_cast_waits_while_its_server_has_no_keeper() {
-    let [owner, leaver] = ["a@h", "b@h"].map(|name| Member::new(NodeId::new(name, 1), "h:1"));
+    let [owner, leaver] = ["a@h", "b@h"].map(member);
     let mut both = View::alone(ClusterId(1), owner.clone());
     both.members.push(leaver.clone());
     let (gen_, view) = (both.epoch, both.next(&[], None, &[leaver.id]));
     let lease = Leased::of(&view, true);
     let mut part = Part::new(owner.id, both, Settings::default());
-    let key = (0..100)
-        .map(key)
-        .find(|key| part.engine().has_authority(key));
-    let key = key.expect("it is the home of half of all keys");
+    let key = key_at_home(&part);
     let request = requests::plain(Blob::EMPTY);
     let ran = Ran::Done {
         reply: Blob::EMPTY,
@@ -28,15 +30,10 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
     };
     let casts = vec![Cast {
         key: key.clone(),
-        request: request.clone(),
+        request,
     }];
     for input in [
-        Input::Call {
-            token: 0,
-            key: key.clone(),
-            request,
-            is_inside: false,
-        },
+        call(&key),
         Input::Install {
             view,
             left: Vec::new(),
@@ -55,11 +52,108 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
         },
     ] {
         part.handle(lease, input);
-        while let Some(effect) = part.next_effect() {
-            assert!(
-                !matches!(effect, Effect::Cast(_)),
-                "the change has no backup"
-            );
-        }
+        assert!(!has_cast(&mut part), "the change has no backup");
     }
+}
+
+/// The owner of a server with a timer dies with a call. The home tries that call at another node, and its client gives up meanwhile.
+#[test]
+fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
+    let [a, b, c] = ["a@h", "b@h", "c@h"].map(member);
+    let mut all = View::alone(ClusterId(1), a.clone());
+    all.members.extend([b.clone(), c.clone()]);
+    let [mut home, mut other, mut owner] =
+        [a.id, b.id, c.id].map(|id| (Part::new(id.clone(), all.clone(), Settings::default()), id));
+    let (key, gen_) = (key_at_home(&home.0), all.epoch);
+    owner.0.handle(Leased::NO, call(&key));
+    exchange(&mut owner, &mut home);
+    let mut backup = Backup::read(&[], 0).expect("it is new");
+    let timer = NewTimer::Is(Some(Box::new(Timer::new(5_000, 5_000, Blob::EMPTY))));
+    let data = backup.write(
+        &requests::plain(Blob::EMPTY),
+        b"",
+        Change::State(Blob::EMPTY),
+        timer,
+        || 0,
+    );
+    let ran = Ran::Done {
+        reply: Blob::EMPTY,
+        data: data.expect("it has room"),
+    };
+    owner.0.handle(
+        Leased::NO,
+        Input::Ran {
+            key: key.clone(),
+            gen_,
+            ran,
+            direct: None,
+        },
+    );
+    exchange(&mut owner, &mut home);
+
+    home.0.handle(Leased::NO, call(&key));
+    let view = all.next(&[owner.1], None, &[]);
+    for (part, _) in [&mut home, &mut other] {
+        part.handle(
+            Leased::NO,
+            Input::Install {
+                view: view.clone(),
+                left: Vec::new(),
+            },
+        );
+        part.handle(Leased::NO, Input::Heal);
+    }
+    exchange(&mut home, &mut other);
+    let (mut home, _) = home;
+    home.handle(Leased::NO, Input::Calm(view.epoch));
+    assert!(home.engine().is_complete() && home.engine().has_suspects());
+    home.handle(Leased::NO, Input::Cancel { token: 0, key });
+    for now_ms in [0, 5_000] {
+        home.handle(Leased::NO, Input::Tick { now_ms });
+    }
+    assert!(has_cast(&mut home), "the timer does not ring");
+}
+
+fn member(name: &str) -> Member {
+    Member::new(NodeId::new(name, 1), "h:1")
+}
+
+fn key_at_home(part: &Part) -> Key {
+    let key = (0..100)
+        .map(key)
+        .find(|key| part.engine().has_authority(key));
+    key.expect("each member is the home of many keys")
+}
+
+fn call(key: &Key) -> Input {
+    Input::Call {
+        token: 0,
+        key: key.clone(),
+        request: requests::plain(Blob::EMPTY),
+        is_inside: false,
+    }
+}
+
+/// Takes the effects of a part, and returns whether one of them is a cast.
+fn has_cast(part: &mut Part) -> bool {
+    std::iter::from_fn(|| part.next_effect()).any(|effect| matches!(effect, Effect::Cast(_)))
+}
+
+/// Delivers all frames between two parts, which have none for a third.
+fn exchange(one: &mut (Part, NodeId), other: &mut (Part, NodeId)) {
+    let deliver = |(sender, from): &mut (Part, NodeId), to: &mut Part| {
+        let mut page = Page::default();
+        let (_, head) = sender.next_frame(&mut OpenLinks, &mut page)?;
+        let frame = Arrived {
+            from,
+            cluster: ClusterId(1),
+            head,
+            messages: page.read(),
+        };
+        to.take_in(Leased::NO, frame).ok()
+    };
+    while deliver(one, &mut other.0)
+        .or(deliver(other, &mut one.0))
+        .is_some()
+    {}
 }

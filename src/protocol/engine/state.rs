@@ -103,9 +103,11 @@ impl Suspects {
         self.waiting.push_back(suspect);
     }
 
-    /// Whether a request for `key` waits, or has just left.
-    pub(super) fn has(&self, key: &Key) -> bool {
-        let trial = self.trial.iter().map(|trial| &trial.key);
+    /// Whether a request for `key` waits, or has just left and `is_awaited` under its token. No answer ends the trial of a request
+    /// whose client gave up.
+    pub(super) fn has(&self, key: &Key, is_awaited: impl Fn(u64) -> bool) -> bool {
+        let trial = self.trial.iter().filter(|trial| is_awaited(trial.token));
+        let trial = trial.map(|trial| &trial.key);
         let mut keys = self.waiting.iter().map(|suspect| &suspect.key).chain(trial);
         keys.any(|of| of == key)
     }

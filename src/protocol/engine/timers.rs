@@ -55,7 +55,10 @@ impl Engine {
             self.timers.set(key, Some(again));
             wrong.is_none()
         });
-        due.retain(|key| self.is_home(key) && self.can_serve(&self.me) && !self.suspects.has(key));
+        let is_awaited = |token| self.forwarded.get(token).is_some();
+        due.retain(|key| {
+            self.is_home(key) && self.can_serve(&self.me) && !self.suspects.has(key, is_awaited)
+        });
         let due = due.into_iter().map(|key| Due {
             dead: self.died_since_due(&key),
             key,
