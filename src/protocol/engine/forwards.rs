@@ -157,6 +157,11 @@ impl Forwards {
         forwarded.is_some_and(|f| self.unlinked.contains(&f.to))
     }
 
+    /// Whether the request with this token still waits for its answer.
+    pub(super) fn has(&self, token: u64) -> bool {
+        self.by_token.get(token).is_some()
+    }
+
     pub(super) fn requests(&self) -> impl Iterator<Item = &Pending> {
         self.by_token.iter().map(|(_, f)| &f.outbound.pending)
     }

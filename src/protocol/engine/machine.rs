@@ -121,7 +121,7 @@ impl Engine {
         }
     }
 
-    /// Ends every step: sends our `Done` if it is due, and reports if this part has become quiet.
+    /// Ends every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
             self.cx.barrier.say_done(&self.cx.layout, out);

@@ -102,9 +102,10 @@ impl Suspects {
         !self.waiting.is_empty() || self.is_trying(forwards, tick)
     }
 
-    /// Whether a request for `key` waits, or has just left.
-    pub(super) fn has(&self, key: &Key) -> bool {
-        let trial = self.trial.iter().map(|trial| &trial.key);
+    /// Whether a request for `key` waits, or has just left. One whose client gave up does not count: no answer will end its trial.
+    pub(super) fn has(&self, key: &Key, forwards: &Forwards) -> bool {
+        let trial = self.trial.iter().filter(|it| forwards.has(it.token));
+        let trial = trial.map(|it| &it.key);
         let mut keys = self.waiting.iter().map(|suspect| &suspect.key).chain(trial);
         keys.any(|of| of == key)
     }

@@ -15,9 +15,10 @@
 //! Rule: **Timers** (casts and timers).
 //!
 //! The slots note the timer of every state that they store. This rule changes when to look at a timer again, and gives the losses in
-//! [`Suspects`] their time. It reads the context and the snapshots.
+//! [`Suspects`] their time. It reads the context, the forwards and the snapshots.
 
 use super::context::Context;
+use super::forwards::Forwards;
 use super::slots::Slots;
 use super::suspects::Suspects;
 use crate::protocol::snapshot;
@@ -46,7 +47,13 @@ pub struct Due {
 }
 
 /// The servers whose time has come, and whose home this node is. `now` is in milliseconds since 1970.
-pub(super) fn due(cx: &Context, slots: &mut Slots, suspects: &mut Suspects, now: u64) -> Vec<Due> {
+pub(super) fn due(
+    cx: &Context,
+    slots: &mut Slots,
+    suspects: &mut Suspects,
+    forwards: &Forwards,
+    now: u64,
+) -> Vec<Due> {
     suspects.date_losses(now);
     shorten(slots, now);
     let mut due = slots.timers().due(now, DUE_MAX);
@@ -56,7 +63,7 @@ pub(super) fn due(cx: &Context, slots: &mut Slots, suspects: &mut Suspects, now:
         slots.timers().set(key, Some(again));
         wrong.is_none()
     });
-    due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key));
+    due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
     let due = due.into_iter().map(|key| Due {
         // Each member that was lost since the timer was due may have died with its call.
         dead: suspects.lost_since(timer_of(slots, &key).map(|(due, _)| due)),

@@ -2,7 +2,7 @@
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
+use crate::protocol::engine::{Answer, Input, Msg, Request};
 use crate::protocol::types::Epoch;
 
 #[test]

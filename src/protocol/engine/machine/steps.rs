@@ -173,7 +173,13 @@ impl Engine {
 
     /// The servers whose time has come, and whose home this node is. `now` is in milliseconds since 1970.
     pub fn due_timers(&mut self, now: u64) -> Vec<Due> {
-        timers::due(&self.cx, &mut self.slots, &mut self.suspects, now)
+        timers::due(
+            &self.cx,
+            &mut self.slots,
+            &mut self.suspects,
+            &self.forwards,
+            now,
+        )
     }
 
     /// Notes that the connection to a peer has ended: until a peer is connected, it gets no requests.
