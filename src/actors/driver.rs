@@ -349,7 +349,9 @@ impl Driver {
     /// Offers a server for rest, unless it has got a call since it was chosen.
     fn rest(&mut self, key: Key, gen_: Epoch) {
         let server = self.servers.get(&key, gen_);
-        if !self.servers.is_busy(&key)
+        // Last words copy the whole state, so the cheap questions come first.
+        if !self.part.keeps_awake(&key)
+            && !self.servers.is_busy(&key)
             && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())
         {
             self.step(Input::Rest { key, gen_, words });

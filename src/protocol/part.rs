@@ -189,8 +189,14 @@ impl Part {
             return self.early.keep(frame);
         }
         let leased = lease.is_in(self.engine.view());
-        let read = receipt::take_in(&mut self.engine, &mut self.out, leased, frame);
-        self.release(leased);
+        // Only what waited for these keys is looked at: much may wait for another keeper, which hangs.
+        let on_ack = |key: &Key, engine: &Engine, out: &mut Out| {
+            self.casts.release_of(key, engine, leased, &mut out.effects);
+            if let Some(news) = self.watchers.news_of(key, engine) {
+                news.tell(&self.me, engine.view(), out);
+            }
+        };
+        let read = receipt::take_in(&mut self.engine, &mut self.out, leased, frame, on_ack);
         self.follow_up();
         read
     }
@@ -222,6 +228,12 @@ impl Part {
     /// Whether no client and no cast waits here. A leaving node waits for that.
     pub fn is_quiet(&self) -> bool {
         self.casts.is_empty() && self.engine.is_quiet()
+    }
+
+    /// Whether watchers or casts keep a server from its rest. After a rest it may change on another node, which knows neither.
+    pub fn keeps_awake(&self, key: &Key) -> bool {
+        self.watchers.has(key) && !self.settings.planted.has(Defect::WatchedRests)
+            || self.casts.has(key)
     }
 
     /// The engine, to read what this node owns and keeps.
@@ -285,10 +297,7 @@ impl Part {
     }
 
     fn rest(&mut self, leased: bool, key: Key, gen_: Epoch, words: Option<LastWords>) {
-        // After a rest, the server may change on another node, which knows neither its watchers nor its casts.
-        let is_watched =
-            self.watchers.has(&key) && !self.settings.planted.has(Defect::WatchedRests);
-        if is_watched || self.casts.has(&key) {
+        if self.keeps_awake(&key) {
             return;
         }
         // The engine refuses the words if it has not seen all outcomes of the server.

@@ -13,7 +13,7 @@ use super::super::engine::Engine;
 use super::super::types::{Epoch, Key};
 use super::effect::{Cast, Effect};
 
-/// The most handlers that wait in one part, or whose casts do. The casts of further ones are dropped, and their calls fail.
+/// For how many handlers a part holds something back. The casts of further ones are dropped, and their calls fail.
 const HANDLERS_MAX: usize = 10_000;
 
 /// What waits in one part.
@@ -65,6 +65,24 @@ impl Casts {
     ) {
         self.waiting
             .retain(|(key, _), it| !it.try_to_end(key, engine, leased, effects));
+    }
+
+    /// Lets go what one server may say now.
+    pub(super) fn release_of(
+        &mut self,
+        key: &Key,
+        engine: &Engine,
+        leased: bool,
+        effects: &mut VecDeque<Effect>,
+    ) {
+        while !self.is_empty()
+            && let Some((place, first)) = self.waiting.range_mut((key.clone(), 0)..).next()
+            && place.0 == *key
+            && first.try_to_end(key, engine, leased, effects)
+        {
+            let place = place.clone();
+            self.waiting.remove(&place);
+        }
     }
 
     /// Drops all casts, and tells the handlers that wait.
@@ -216,7 +234,7 @@ mod tests {
         pair.change();
         assert!((0..HANDLERS_MAX).all(|_| cast(&mut pair, 2).1.is_empty()));
         assert_eq!(
-            cast(&mut pair, 2).1,
+            cast(&mut pair, 3).1,
             [Effect::CastsDropped(pair.key.clone())]
         );
         assert_eq!(wait(&mut pair, 2), [Effect::NotBackedUp { token: 7 }]);

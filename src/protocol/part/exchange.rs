@@ -42,16 +42,23 @@ impl Links for OpenLinks {}
 pub(super) struct Exchange {
     /// Sorted by peer. A list, since there are few peers.
     outboxes: Vec<(NodeId, Outbox)>,
-    /// The outbox that filled the last frame. The search for the next frame begins there.
-    at: usize,
+    cursor: Cursor,
     /// Whether a tick has passed since all frames left. No frame waits longer than that for those of other parts.
     is_overdue: bool,
+}
+
+/// The outbox that filled the last frame. The search for the next frame begins there.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct Cursor {
+    at: usize,
+    /// Whether the link let this outbox ask. That holds for its next frame, too: answers may have filled the last one.
+    may_ask: bool,
 }
 
 impl Exchange {
     /// The outbox of this peer, which is created if there is none.
     pub(super) fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
-        self.at = 0;
+        self.cursor = Cursor::default();
         let at = self.outboxes.iter().position(|(id, _)| id == peer);
         let at = at.unwrap_or_else(|| {
             let at = self.outboxes.partition_point(|(id, _)| id < peer);
@@ -68,27 +75,29 @@ impl Exchange {
         links: &mut impl Links,
         frame: &mut impl FrameWriter,
     ) -> Option<(&NodeId, Head)> {
-        for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(self.at) {
-            let may_ask = outbox.would_ask() && (self.is_overdue || links.may_ask(peer));
+        let mut last = std::mem::take(&mut self.cursor);
+        for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(last.at) {
+            let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
+            let may_ask = outbox.would_ask() && (is_free || links.may_ask(peer));
             let was_expected = outbox.was_expected();
             if outbox.is_ready(may_ask)
                 && links.has_room(peer)
                 && let Some(head) = outbox.fill(peer, engine, may_ask, frame)
             {
-                self.at = at;
+                self.cursor = Cursor { at, may_ask };
                 return Some((peer, head));
             }
             if was_expected {
                 links.pass(peer);
             }
         }
-        (self.at, self.is_overdue) = (0, false);
+        self.is_overdue = false;
         None
     }
 
     /// Counts a tick, and gives up the frames that were not acknowledged in time.
     pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
-        (self.at, self.is_overdue) = (0, true);
+        (self.cursor, self.is_overdue) = (Cursor::default(), true);
         for (peer, outbox) in &mut self.outboxes {
             if outbox.tick() {
                 effects.push_back(Effect::GaveUp(peer.clone()));
@@ -120,7 +129,7 @@ impl Exchange {
 
     /// Forgets the peers that are not in this view.
     pub(super) fn keep_members(&mut self, view: &View) {
-        self.at = 0;
+        self.cursor = Cursor::default();
         self.outboxes.retain(|(peer, _)| view.contains(peer));
     }
 
@@ -141,10 +150,62 @@ impl Exchange {
 
     /// For models: lets each outbox `forget` something, and drops those that are like new then.
     pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
-        self.at = 0;
+        self.cursor = Cursor::default();
         self.outboxes.retain_mut(|(_, outbox)| {
             forget(outbox);
             *outbox != Outbox::default()
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::engine::Answer;
+    use super::super::frame::FRAME_BYTES;
+    use super::super::tests::{Pair, member};
+    use super::*;
+    use crate::wire::Frame;
+
+    /// A link that lets a part ask once, or never.
+    struct Once(bool);
+
+    impl Links for Once {
+        fn may_ask(&mut self, _: &NodeId) -> bool {
+            std::mem::take(&mut self.0)
+        }
+    }
+
+    /// For each frame that leaves: whether it asks.
+    fn frames(pair: &mut Pair, mut link: Once) -> Vec<bool> {
+        let next = || {
+            Some(
+                pair.owner
+                    .next_frame(&mut link, &mut Frame::default())?
+                    .1
+                    .number
+                    > 0,
+            )
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn a_copy_waits_for_other_parts_until_the_next_tick_at_most() {
+        let mut pair = Pair::new();
+        pair.change();
+        assert!(frames(&mut pair, Once(false)).is_empty());
+        pair.tick();
+        assert_eq!(frames(&mut pair, Once(false)), [true]);
+    }
+
+    #[test]
+    fn a_part_keeps_its_place_if_answers_fill_its_first_frame() {
+        let mut pair = Pair::new();
+        pair.change();
+        let answer = Answer::Reply(vec![7; FRAME_BYTES].into());
+        pair.owner
+            .out
+            .send(&member("b@h").id, Msg::Reply { token: 1, answer });
+        assert_eq!(frames(&mut pair, Once(true)), [false, true]);
     }
 }

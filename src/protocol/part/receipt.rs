@@ -9,12 +9,12 @@
 use smallvec::SmallVec;
 
 use super::super::engine::{Engine, Msg, PREFETCHED};
-use super::super::types::{Epoch, NodeId};
+use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{Arrived, Copies, Read, Taken};
 use super::out::Out;
 use super::outbox::Sent;
 
-/// Handles a frame of the part's own cluster.
+/// Handles a frame of the part's own cluster. Calls `on_ack` for each key of which the engine has counted a copy.
 ///
 /// # Errors
 /// Returns the error of the first message that cannot be read. The messages before it count.
@@ -23,6 +23,7 @@ pub(super) fn take_in<'a, E>(
     out: &mut Out,
     leased: bool,
     frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+    mut on_ack: impl FnMut(&Key, &Engine, &mut Out),
 ) -> Result<(), E> {
     let Arrived {
         from,
@@ -39,10 +40,19 @@ pub(super) fn take_in<'a, E>(
         outbox.keep(kept.as_deref().filter(|kept| kept.len() == count));
         if let Some(kept) = kept {
             engine.kept(leased, from, &kept, out);
+            kept.iter().for_each(|(key, _)| on_ack(key, engine, out));
         }
     }
+    // A copy that had to wait for its view is acknowledged by a message of its own.
+    let mut acked = Vec::new();
+    let messages = messages.into_iter().inspect(|read| {
+        if let Ok(Read::Other(Msg::PutAck { key, .. })) = read {
+            acked.push(key.clone());
+        }
+    });
     let mut except = Vec::new();
     let read = read(engine, leased, from, head.epoch, messages, &mut except, out);
+    acked.iter().for_each(|key| on_ack(key, engine, out));
     if head.number > 0 {
         let copies = match same_epoch && read.is_ok() {
             true => Copies::Kept { except },

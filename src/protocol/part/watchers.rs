@@ -73,22 +73,26 @@ impl Watchers {
             return None;
         }
         let (gen_, ver, _) = engine.owned_state(key)?;
-        if !waits_for_keepers(key, gen_, ver, engine) {
-            return Some(self.take(key));
-        }
         self.changed.entry(key.clone()).or_insert((gen_, ver));
-        None
+        self.news_of(key, engine)
     }
 
-    /// Takes the changes that the keepers have by now.
+    /// Takes the change of a server if its keepers have it by now, or if the server has moved.
+    pub(super) fn news_of(&mut self, key: &Key, engine: &Engine) -> Option<News> {
+        let &(gen_, ver) = self.changed.get(key)?;
+        if engine.backed_up(key, gen_).is_some_and(|acked| acked < ver) {
+            return None;
+        }
+        self.changed.remove(key);
+        Some(self.take(key))
+    }
+
+    /// Takes the news of all servers.
     pub(super) fn take_news(&mut self, engine: &Engine) -> Vec<News> {
-        let mut keys = Vec::new();
-        self.changed.retain(|key, (gen_, ver)| {
-            let waits = waits_for_keepers(key, *gen_, *ver, engine);
-            keys.extend((!waits).then(|| key.clone()));
-            waits
-        });
-        keys.iter().map(|key| self.take(key)).collect()
+        let keys: Vec<Key> = self.changed.keys().cloned().collect();
+        keys.iter()
+            .filter_map(|key| self.news_of(key, engine))
+            .collect()
     }
 
     /// Counts a tick. No period runs while nobody watches.
@@ -132,11 +136,6 @@ impl News {
 /// The number under which a server is noted. If two have the same, the watchers of one find out when they ask again.
 fn number(key: &Key) -> u64 {
     spread(key.hash())
-}
-
-/// Whether the server still lives here, and a keeper lacks this version.
-fn waits_for_keepers(key: &Key, gen_: Epoch, ver: u64, engine: &Engine) -> bool {
-    engine.backed_up(key, gen_).is_some_and(|acked| acked < ver)
 }
 
 #[cfg(test)]
