@@ -692,7 +692,7 @@ impl Node {
         let mut local = Vec::new();
         for part in &self.shared.parts {
             let (port, answer) = oneshot::channel();
-            part.inbox.push(ToPart::List { kind, port });
+            part.inbox.push(ToPart::LocalServers { kind, port });
             local.extend(answer.await.map_err(|_| CallError::Leaving)?);
         }
         Ok(local)

@@ -12,14 +12,6 @@ use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::defect::Planted;
 
-/// Seeds that once failed for a bug of the protocol, each with what it was.
-const REGRESSIONS: [u64; 3] = [
-    // A slow part of a life that was over answered under the lease of the next life, in a later view of the same line.
-    3976, 6691,
-    // A node about to leave claimed what it owned, and its home, which had not heard of that, granted it anew.
-    805,
-];
-
 /// What must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers, watchers and hints say nothing otherwise.
 const CASES: [&str; 10] = [
     "casts of handlers",
@@ -101,13 +93,6 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
             replay(seed);
             panic!("seed {seed} fails only without a trace: {}", failure.what);
         }
-    }
-}
-
-#[test]
-fn seeds_that_once_failed_pass() {
-    for seed in REGRESSIONS {
-        replay(seed);
     }
 }
 

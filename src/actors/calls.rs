@@ -75,7 +75,7 @@ impl Port {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     /// Too many clients wait, or too many bytes.
-    Full,
+    Overloaded,
     /// The part has ended.
     Closed,
 }

@@ -7,6 +7,7 @@ use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
 use crate::protocol::part::Cast;
+use crate::protocol::types::Key;
 
 use super::part::PartHandle;
 
@@ -15,10 +16,23 @@ pub(super) fn spawn(part: Arc<PartHandle>, casts: Vec<Cast>) {
     // A leaving node waits until the casts are carried out.
     let queued = part.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
-        send(&*part.home.calls, &part.home.limits.casts, casts).await;
+        send(
+            &*part.this_node.calls,
+            &part.this_node.throttles.casts,
+            casts,
+        )
+        .await;
         drop(queued);
         part.inbox.wake();
     });
+}
+
+/// Logs that a part had no room for the casts of a server, at most once a second.
+pub(super) fn report_dropped(part: &PartHandle, key: &Key) {
+    if let Some(suppressed) = part.this_node.throttles.casts.pass() {
+        let (node, key) = (&part.this_node.name, one_line(key.name()));
+        warn!(%node, %key, suppressed, "casts of this server are dropped: too many wait for keepers that do not acknowledge");
+    }
 }
 
 /// Sends calls that nobody waits for, and logs those that fail, as far as the limit lets them pass.

@@ -75,7 +75,7 @@ impl Shared {
         match answer {
             Answer::Overloaded => CallError::Overloaded,
             Answer::Full => {
-                let limit = &self.parts[0].home.limits.refused;
+                let limit = &self.parts[0].this_node.throttles.refused;
                 if let Some(suppressed) = limit.pass() {
                     warn!(node = %self.name, suppressed, "{}", CallError::Full);
                 }
@@ -154,7 +154,7 @@ impl Calls for NodeCalls {
         let server = server.map(|server| Arc::clone(server.instance()));
         if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
             let ver = version.number;
-            part.inbox.push(ToPart::Backed { server, ver, port });
+            part.inbox.push(ToPart::AwaitBackup { server, ver, port });
         }
         let patience = patience.unwrap_or(self.shared.config.call_timeout);
         Box::pin(async move {
@@ -180,7 +180,7 @@ impl Calls for NodeCalls {
         let patience = patience.unwrap_or(shared.config.call_timeout);
         let client = Client::new(patience, is_inside);
         let of_handler = call::of_handler(&request);
-        let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.home)));
+        let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
         let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
             Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
             Reply::Now(other) => return Err(shared.refusal(&other)),
@@ -201,8 +201,8 @@ impl Calls for NodeCalls {
         };
         Ok(Asked::Later(match of_handler {
             None => Box::pin(outcome),
-            Some((call, at, home)) => Box::pin(async move {
-                let ways = (Arc::clone(&home.calls), &home.open_calls);
+            Some((call, at, this_node)) => Box::pin(async move {
+                let ways = (Arc::clone(&this_node.calls), &this_node.open_calls);
                 circles::answer(ways, call, at, outcome).await
             }),
         }))
@@ -294,7 +294,7 @@ fn waited(patience: Duration) -> CallError {
 
 fn refused(reason: Refused) -> CallError {
     match reason {
-        Refused::Full => CallError::Overloaded,
+        Refused::Overloaded => CallError::Overloaded,
         Refused::Closed => CallError::Leaving,
     }
 }

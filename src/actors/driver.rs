@@ -58,6 +58,8 @@ pub(super) struct Driver {
     /// Tells a leaving node that the part has nothing left to do.
     quiet: Option<oneshot::Sender<()>>,
     listing: Option<Listing>,
+    /// The servers that the part wants to put to rest in this tick.
+    stateless: Vec<(Key, Epoch)>,
     round: Round,
 }
 
@@ -71,8 +73,6 @@ struct Round {
     outcomes: usize,
     answers: Vec<(u64, Answer)>,
     casts: Vec<Cast>,
-    /// The servers that the part wants to put to rest.
-    stateless: Vec<(Key, Epoch)>,
     frame: Frame,
 }
 
@@ -92,6 +92,7 @@ impl Driver {
             handlers: Slab::new(),
             quiet: None,
             listing: None,
+            stateless: Vec::new(),
             round: Round::default(),
             shared,
             handle,
@@ -191,7 +192,7 @@ impl Driver {
                 let token = self.ports.add(Some(key.clone()), port);
                 self.step(Input::Locate { token, key });
             }
-            ToPart::Keys { port, kind, from } => {
+            ToPart::List { port, kind, from } => {
                 let token = self.ports.add(None, port);
                 self.step(Input::List { token, kind, from });
             }
@@ -206,11 +207,11 @@ impl Driver {
                 self.round.seen.push(queued);
                 self.ran(&server, ran, Some((port, request)));
             }
-            ToPart::Early { server, .. }
+            ToPart::AnsweredEarly { server, .. }
             | ToPart::Casts { server, .. }
-            | ToPart::Backed { server, .. }
+            | ToPart::AwaitBackup { server, .. }
                 if server.has_ended() => {}
-            ToPart::Early {
+            ToPart::AnsweredEarly {
                 server,
                 request,
                 reply,
@@ -232,7 +233,7 @@ impl Driver {
                     casts,
                 });
             }
-            ToPart::Backed { server, ver, port } => {
+            ToPart::AwaitBackup { server, ver, port } => {
                 let (key, gen_) = server.name();
                 let token = self.handlers.insert(port) as u64;
                 self.step(Input::AwaitBackup {
@@ -259,7 +260,7 @@ impl Driver {
                 self.step(Input::Quiesce);
             }
             ToPart::Refuse => self.step(Input::Refuse),
-            ToPart::List { kind, port } => {
+            ToPart::LocalServers { kind, port } => {
                 self.listing = Some(Listing::begin(self.part.engine(), kind, port))
             }
             ToPart::Kill { key, port } => self.kill(&key, port),
@@ -339,7 +340,7 @@ impl Driver {
                 && self.handle.residents.get(key.borrowed()).is_none();
             self.servers.looked_at(idler, rests);
         }
-        for (key, gen_) in take(&mut self.round.stateless) {
+        for (key, gen_) in take(&mut self.stateless) {
             self.rest(key, gen_);
         }
         let servers = self.part.engine().servers();
@@ -446,12 +447,10 @@ impl Driver {
                         .set_backed_up(self.part.engine().view(), ver);
                 }
             }
-            Effect::Stateless { key, gen_ } => self.round.stateless.push((key, gen_)),
+            Effect::Stateless { key, gen_ } => self.stateless.push((key, gen_)),
 
             Effect::Cast(cast) => self.round.casts.push(cast),
-            Effect::CastsDropped(key) => {
-                debug!(node = %shared.name, key = key.name(), "casts dropped: too many wait for backups")
-            }
+            Effect::CastsDropped(key) => casts::report_dropped(&self.handle, &key),
             Effect::BackedUp { token } => {
                 let _ = self.handlers.remove(token as usize).send(());
             }

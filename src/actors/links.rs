@@ -20,6 +20,7 @@ pub(super) fn send_frames(part: &mut Part, net: &Net, lane: usize, frame: &mut F
             answers: head.taken.is_some(),
         };
         if !net.send(peer, lane, ties, frame.finish(cluster, head)) {
+            // This only clears an outbox: it needs no lease, and has no effects.
             let not_sent = Input::NotSent(peer.clone());
             part.handle(Leased::NO, not_sent);
         }

@@ -185,9 +185,11 @@ impl MembersActor {
                             };
                             ended(s, &from, end);
                         }
-                        Msg::Agree { dead, parted, .. } => {
+                        Msg::Agree {
+                            dead, handed_over, ..
+                        } => {
                             for who in dead {
-                                let left = parted.contains(who);
+                                let left = handed_over.contains(who);
                                 ended(s, who, if left { End::Left } else { End::Died });
                             }
                         }

@@ -33,11 +33,11 @@ pub(crate) enum ToPart {
         queued: Queued,
     },
     /// A client lists the keys of a kind whose hashes are `from` or greater.
-    Keys { port: Port, kind: Kind, from: u64 },
+    List { port: Port, kind: Kind, from: u64 },
     /// A server has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
     /// A server has answered a call in its queue before its turn.
-    Early {
+    AnsweredEarly {
         server: Arc<Instance>,
         request: Request,
         reply: Blob,
@@ -57,7 +57,7 @@ pub(crate) enum ToPart {
         casts: Vec<Cast>,
     },
     /// A handler waits until all keepers have this version of its server.
-    Backed {
+    AwaitBackup {
         server: Arc<Instance>,
         ver: u64,
         port: oneshot::Sender<()>,
@@ -92,7 +92,7 @@ pub(crate) enum ToPart {
     /// The part rejects the calls that have not started, since this node does not serve.
     Refuse,
     /// Lists the servers of a kind. Only one list is made at a time.
-    List {
+    LocalServers {
         kind: Kind,
         port: oneshot::Sender<Vec<Local>>,
     },

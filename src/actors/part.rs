@@ -31,7 +31,7 @@ use super::messages::ToPart;
 use super::residents::Residents;
 
 /// A node, as its servers see it.
-pub(crate) struct Home {
+pub(crate) struct ThisNode {
     /// Its name, for reports.
     pub(crate) name: NodeName,
     /// The way to other servers.
@@ -42,12 +42,12 @@ pub(crate) struct Home {
     pub(crate) release: String,
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
-    pub(crate) limits: Limits,
+    pub(crate) throttles: Throttles,
 }
 
 /// What clients can cause as often as they like, and the log has at most once a second.
 #[derive(Default)]
-pub(crate) struct Limits {
+pub(crate) struct Throttles {
     /// Calls that panicked.
     pub(super) crashes: Throttle,
     /// Files with which a panic can happen again.
@@ -62,7 +62,7 @@ pub(crate) struct Limits {
 pub(crate) struct PartHandle {
     /// The number of the part, from 0 to [`PARTS`](crate::protocol::PARTS) - 1.
     pub(crate) index: usize,
-    pub(crate) home: Arc<Home>,
+    pub(crate) this_node: Arc<ThisNode>,
     pub(crate) inbox: Inbox<ToPart>,
     pub(crate) load: Arc<Load>,
     pub(crate) residents: Residents,
@@ -77,10 +77,15 @@ pub(crate) struct PartHandle {
 
 impl PartHandle {
     /// A part of a node that runs in the current runtime.
-    pub(crate) fn new(index: usize, home: Arc<Home>, load: Load, lease: Arc<Lease>) -> Self {
+    pub(crate) fn new(
+        index: usize,
+        this_node: Arc<ThisNode>,
+        load: Load,
+        lease: Arc<Lease>,
+    ) -> Self {
         Self {
             index,
-            home,
+            this_node,
             inbox: Inbox::new(),
             load: Arc::new(load),
             residents: Residents::default(),
@@ -101,7 +106,7 @@ impl PartHandle {
     ) -> Result<Reply, Refused> {
         let bytes = request.weight();
         if !self.load.admits(bytes) {
-            return Err(Refused::Full);
+            return Err(Refused::Overloaded);
         }
         // The call is counted before the server is looked up: when the node leaves, the part first closes the servers to
         // clients, and then waits for all calls that are counted.
@@ -136,7 +141,7 @@ impl PartHandle {
         key: KeyRef<'_>,
     ) -> Result<Wait<Result<Option<Located>, Answer>>, Refused> {
         if !self.load.admits(REQUEST_BYTES) {
-            return Err(Refused::Full);
+            return Err(Refused::Overloaded);
         }
         let (port, wait) = Wait::begin(&self.load);
         self.tell(ToPart::Locate {
@@ -154,11 +159,11 @@ impl PartHandle {
         from: u64,
     ) -> Result<Wait<Result<Page, Answer>>, Refused> {
         if !self.load.admits(REQUEST_BYTES) {
-            return Err(Refused::Full);
+            return Err(Refused::Overloaded);
         }
         let (port, wait) = Wait::begin(&self.load);
         let port = Port::List(port);
-        self.tell(ToPart::Keys { port, kind, from })?;
+        self.tell(ToPart::List { port, kind, from })?;
         Ok(wait)
     }
 

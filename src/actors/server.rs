@@ -27,7 +27,7 @@ use crate::protocol::types::Epoch;
 use super::condemned;
 use super::contain::{contained, discard};
 use super::instance::Instance;
-use super::part::Home;
+use super::part::ThisNode;
 
 /// A server type, which all its servers share.
 pub(crate) struct Hosting<G> {
@@ -170,24 +170,24 @@ impl<G: GenServer> AwakeServer<G> {
     pub(crate) async fn serve(
         &mut self,
         instance: &Instance,
-        home: &Home,
+        this_node: &ThisNode,
         request: &Request,
     ) -> Served {
         let name = instance.key.name();
         let ran = contained(
             Some(instance.key.hash()),
             pin!(blocked::timed(
-                home.name.as_str(),
+                this_node.name.as_str(),
                 G::NAME,
-                self.run(instance, home, request)
+                self.run(instance, this_node, request)
             )),
         )
         .await;
         let ((ran, casts), health) = match ran {
             Ok(done) => (done, Health::Well),
             Err(reason) => {
-                self.leave_file(instance, home, request, &reason);
-                let (ran, health) = self.crash(home, name, request, reason);
+                self.leave_file(instance, this_node, request, &reason);
+                let (ran, health) = self.crash(this_node, name, request, reason);
                 ((ran, Vec::new()), health)
             }
         };
@@ -207,7 +207,7 @@ impl<G: GenServer> AwakeServer<G> {
     async fn run(
         &mut self,
         instance: &Instance,
-        home: &Home,
+        this_node: &ThisNode,
         request: &Request,
     ) -> (Ran, Vec<Cast>) {
         let name = instance.key.name();
@@ -230,7 +230,7 @@ impl<G: GenServer> AwakeServer<G> {
         let mut timer = None;
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
-                let handled = live.handle(&self.hosting, instance, home, waiting, call);
+                let handled = live.handle(&self.hosting, instance, this_node, waiting, call);
                 handled.await
             }
             Some(Operation::Delete) => live.delete(),
@@ -240,7 +240,7 @@ impl<G: GenServer> AwakeServer<G> {
                 Some(due) => {
                     let call = &timer.insert(due).call;
                     let nobody = Waiting::new();
-                    let handled = live.handle(&self.hosting, instance, home, nobody, call);
+                    let handled = live.handle(&self.hosting, instance, this_node, nobody, call);
                     handled.await
                 }
                 None => Ok(Done::without_handler(Answer::NONE.outcome, Change::None)),
@@ -248,7 +248,7 @@ impl<G: GenServer> AwakeServer<G> {
             None => Err(match request.condemned() {
                 Some((nodes, asked)) => {
                     live.backup.skip_timer(asked);
-                    let crash = condemned::report(&home.name, G::NAME, name, (nodes, asked));
+                    let crash = condemned::report(&this_node.name, G::NAME, name, (nodes, asked));
                     CallFailure::Crashed(crash)
                 }
                 None => CallFailure::Codec("another release sent it".to_owned()),
@@ -269,15 +269,22 @@ impl<G: GenServer> AwakeServer<G> {
     }
 
     /// Leaves a file with which the panic can happen again, at most one in a second.
-    fn leave_file(&self, instance: &Instance, home: &Home, request: &Request, reason: &str) {
-        let (Some(dir), Content::Live(Live { backup, .. })) = (&home.crashes, &self.content) else {
+    fn leave_file(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: &str,
+    ) {
+        let (Some(dir), Content::Live(Live { backup, .. })) = (&this_node.crashes, &self.content)
+        else {
             return;
         };
         // The call of a timer is not in the request, and its panic has no file.
         let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
             return;
         };
-        if home.limits.files.pass().is_none() {
+        if this_node.throttles.files.pass().is_none() {
             return;
         }
         // User code blanks what the file must not have.
@@ -286,7 +293,7 @@ impl<G: GenServer> AwakeServer<G> {
             return;
         };
         let file = CrashFile {
-            release: home.release.clone(),
+            release: this_node.release.clone(),
             server: G::NAME.to_owned(),
             key: instance.key.name().to_owned(),
             version: next_version(backup, instance.gen_),
@@ -309,7 +316,7 @@ impl<G: GenServer> AwakeServer<G> {
     /// carried out later. Its reason is cut, since clients can cause long ones.
     fn crash(
         &mut self,
-        home: &Home,
+        this_node: &ThisNode,
         name: &str,
         request: &Request,
         reason: String,
@@ -317,10 +324,10 @@ impl<G: GenServer> AwakeServer<G> {
         let crash = Crash {
             kind: G::NAME.to_owned(),
             key: name.to_owned(),
-            node: home.name.to_string(),
+            node: this_node.name.to_string(),
             reason: reason.chars().take(REASON_MAX).collect(),
         };
-        report(home, &crash);
+        report(this_node, &crash);
         let reply = call::failed(&CallFailure::Crashed(crash));
         let (data, health) = match &mut self.content {
             Content::Encoded(..) => (None, Health::Unfit),
@@ -369,7 +376,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         &mut self,
         hosting: &Hosting<G>,
         instance: &Instance,
-        home: &Home,
+        this_node: &ThisNode,
         waiting: Waiting,
         call: &[u8],
     ) -> Result<Done, CallFailure> {
@@ -383,7 +390,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let call = encoding::read(call).map_err(unread)?;
         let next = next_version(backup, instance.gen_);
         let others = calls.take();
-        let others = others.unwrap_or_else(|| Arc::clone(&home.calls));
+        let others = others.unwrap_or_else(|| Arc::clone(&this_node.calls));
         let mut cx = Context::new(&instance.key, next, others, waiting);
         let State { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
@@ -521,9 +528,9 @@ fn state_failed(name: &str, reason: &str) -> CallFailure {
 
 /// Logs a crash, in one line. Clients can cause as many crashes as they like, so further ones in the same second are only
 /// counted.
-fn report(home: &Home, crash: &Crash) {
-    if let Some(suppressed) = home.limits.crashes.pass() {
-        let node = &home.name;
+fn report(this_node: &ThisNode, crash: &Crash) {
+    if let Some(suppressed) = this_node.throttles.crashes.pass() {
+        let node = &this_node.name;
         let (key, text) = (one_line(&crash.key), one_line(&crash.to_string()));
         warn!(target: "statekeeper::crash", %node, %key, suppressed, "{text}");
     }

@@ -101,7 +101,7 @@ impl<G: GenServer> ServerSlot<G> {
     ) -> Result<(AwakeServer<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
-            let served = server.serve(&slot.instance, &slot.part.home, &request);
+            let served = server.serve(&slot.instance, &slot.part.this_node, &request);
             let served = served.await;
             (server, served)
         });
@@ -243,7 +243,7 @@ impl<G: GenServer> ServerSlot<G> {
     fn answer_question(&self, request: Request, Question { number, refuses }: Question) {
         let answer = |request, reply| {
             let server = Arc::clone(&self.instance);
-            self.part.inbox.put(ToPart::Early {
+            self.part.inbox.put(ToPart::AnsweredEarly {
                 server,
                 request,
                 reply,
@@ -255,7 +255,7 @@ impl<G: GenServer> ServerSlot<G> {
             self.turns.withdraw(is_it, |call| answer(call, refusal));
         }
         let is_queued = self.turns.has(is_it);
-        let open = self.part.home.open_calls.of(&self.instance.key);
+        let open = self.part.this_node.open_calls.of(&self.instance.key);
         let reply = call::answered(&(is_queued, open)).unwrap_or_default();
         answer(request, reply);
         self.part.inbox.wake();

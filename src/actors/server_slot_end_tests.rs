@@ -194,7 +194,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let mut server = AwakeServer::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now);
-            let served = server.serve(&instance, &bench.part.home, &request);
+            let served = server.serve(&instance, &bench.part.this_node, &request);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Unknown => unreachable!("it is no retry"),

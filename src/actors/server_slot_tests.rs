@@ -20,7 +20,7 @@ use crate::actors::hosted::{Hosted, ServerType, Start};
 use crate::actors::inbox::Wake;
 use crate::actors::lease::Lease;
 use crate::actors::load::Load;
-use crate::actors::part::Home;
+use crate::actors::part::ThisNode;
 use crate::actors::server::Hosting;
 use crate::call::{self, Asked, Calls, Operation, Version};
 use crate::encoding;
@@ -201,17 +201,17 @@ impl Bench {
         let permits = Arc::new(Semaphore::new(0));
         let is_fixed = Arc::default();
         let load = Load::new(1 << 20, clients_max);
-        let home = Home {
+        let this_node = ThisNode {
             crashes: None,
             release: String::new(),
             open_calls: Default::default(),
-            limits: Default::default(),
+            throttles: Default::default(),
             name: NodeName::new("a@h"),
             calls: Arc::new(Nobody),
         };
         let part = Arc::new(PartHandle::new(
             0,
-            Arc::new(home),
+            Arc::new(this_node),
             load,
             Arc::new(Lease::new()),
         ));
@@ -466,7 +466,7 @@ async fn where_too_many_wait_nothing_is_handled() {
         let _server = bench.server("one");
         let first = bench.call("one", 1);
         assert_eq!(bench.hears().await, "one 1");
-        assert!(matches!(bench.call("one", 1), Err(Refused::Full)));
+        assert!(matches!(bench.call("one", 1), Err(Refused::Overloaded)));
         assert!(bench.heard().is_none());
         drop(first);
         let _second = bench.call("one", 1);

@@ -71,14 +71,14 @@ impl Calls for Silence {
     }
 }
 
-fn home(calls: Arc<Silence>) -> Home {
-    Home {
+fn this_node(calls: Arc<Silence>) -> ThisNode {
+    ThisNode {
         name: NodeName::new("a@h"),
         calls,
         crashes: None,
         release: String::new(),
         open_calls: Default::default(),
-        limits: Default::default(),
+        throttles: Default::default(),
     }
 }
 
@@ -87,7 +87,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
     let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
-    let home = home(Arc::default());
+    let this_node = this_node(Arc::default());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
     let of_node = |id| Request {
         id: Some(RequestId(id)),
@@ -100,7 +100,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     // The node sends the first try twice. Then the client retries, through another node.
     let mut heard = Vec::new();
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
-        let served = server.serve(&instance, &home, &request).await;
+        let served = server.serve(&instance, &this_node, &request).await;
         let Ran::Done { reply, .. } = served.ran else {
             panic!("the server knows");
         };
@@ -117,13 +117,13 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(5), 0);
     let calls = Arc::new(Silence::default());
-    let home = home(Arc::clone(&calls));
+    let this_node = this_node(Arc::clone(&calls));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
-        server.serve(&instance, &home, &call).await;
+        server.serve(&instance, &this_node, &call).await;
         assert_eq!(*lock(&calls.backed_up), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
-        server.serve(&instance, &home, &call).await;
+        server.serve(&instance, &this_node, &call).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
         assert_eq!(lock(&calls.backed_up).take(), seen);
@@ -149,8 +149,10 @@ async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_se
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
         let mut server = AwakeServer::new(hosting, backup, 1);
         let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
-        let home = home(Arc::default());
-        let served = server.serve(&instance, &home, &requests::timer(now)).await;
+        let this_node = this_node(Arc::default());
+        let served = server
+            .serve(&instance, &this_node, &requests::timer(now))
+            .await;
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
         };

@@ -28,7 +28,7 @@ use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
 use super::messages::{ToMembers, ToPart};
-use super::part::{Home, Limits, PartHandle};
+use super::part::{PartHandle, ThisNode, Throttles};
 
 /// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
 pub(crate) const CONTROL_LANE: usize = PARTS;
@@ -76,13 +76,13 @@ impl Shared {
         let waiting_max = (config.waiting_max / PARTS).max(1);
         let lease = Arc::new(Lease::new());
         let data = config.data.as_ref().filter(|_| config.crash_files);
-        let home = Arc::new(Home {
+        let this_node = Arc::new(ThisNode {
             name: me.name.clone(),
             calls: Arc::clone(&calls),
             crashes: data.map(|data| data.join("crashes")),
             release: config.release.clone(),
             open_calls: OpenCalls::default(),
-            limits: Limits::default(),
+            throttles: Throttles::default(),
         });
         Self {
             calls,
@@ -92,8 +92,8 @@ impl Shared {
             parts: (0..PARTS)
                 .map(|index| {
                     let load = Load::new(bytes_max, waiting_max);
-                    let (home, lease) = (Arc::clone(&home), Arc::clone(&lease));
-                    Arc::new(PartHandle::new(index, home, load, lease))
+                    let (this_node, lease) = (Arc::clone(&this_node), Arc::clone(&lease));
+                    Arc::new(PartHandle::new(index, this_node, load, lease))
                 })
                 .collect(),
             config,

@@ -36,7 +36,7 @@ defects! {
     AnyFrame,
     /// A home that asks all members what they have of a key decides after the first answer.
     PartialInquiry,
-    /// A sync passes on the records whose owner left the view, not those whose grant was never confirmed.
+    /// A new view passes on the records whose owner left the view, not those whose grant was never confirmed.
     OnlyDeadOwnersPushed,
     /// A record that does not belong here any more is dropped at the install, not when the barrier is complete.
     DropAtInstall,

@@ -11,10 +11,10 @@
 //! # Placement
 //!
 //! - **Ranking** (`placement.rs`). Rendezvous hashing over node *names* ranks the *active* members, those that are not leaving. The
-//!   *home* of a key is the first. Its *keepers* are the first `backups` that are not the owner. A record without an owner lives on
-//!   the first `backups + 1`. So the home is the owner or its first keeper, and its record doubles as the directory entry. Members
-//!   that share a machine or a zone are not next to each other in a ranking, if that can be; an owner that shares one with a keeper
-//!   has one keeper more.
+//!   *home* of a key is the first. Its *keepers* are the first `backups` that are not the owner. Their copies are *records*. A
+//!   record without an owner lives on the first `backups + 1`. So the home is the owner or its first keeper, and its record doubles
+//!   as the directory entry. Members that share a machine or a zone are not next to each other in a ranking, if that can be; an
+//!   owner that shares one with a keeper has one keeper more.
 //! - **Sites** (`site.rs`). The nodes of one machine, or of one zone, may be lost together.
 //! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it has been the home in every view since the last one
 //!   whose barrier it completed, including that one.
@@ -26,8 +26,9 @@
 //!   requests. A client on the owner's node may call the server directly; the outcome counts from when the part has recorded it.
 //!   The server itself answers a read if all keepers have the version that it read, and the node has a lease in their view. A sole
 //!   active member answers nobody, unless it is set to have no backups.
-//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state, and passes a copy without an owner, a *Hold*, on to where
-//!   it belongs. The sender of a Hold has that copy, and does not get it back.
+//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state: that of the latest *generation*, the epoch of its owner's
+//!   grant, and then of the highest version. It passes a copy without an owner, a *Hold*, on to where it belongs. The sender of a
+//!   Hold has that copy, and does not get it back.
 //! - **Restart** (`engine/server.rs`). The successor of a server starts from the latest state, and gets the requests that were not
 //!   handled.
 //! - **Books** (`engine/books.rs`). A part counts and limits the requests, replies and questions that wait in it.
@@ -38,7 +39,8 @@
 //!   the key from the home.
 //! - **Grant** (`engine/directory.rs`). Only a home with authority answers a claim: it names the owner, or grants the key. A grant
 //!   acknowledges no copy; the new owner confirms it with a put. Only a node that hosts the server type gets a grant. To any other
-//!   node, the home names the first host in the ranking, which then claims the key.
+//!   node, the home names the first host in the ranking, which then claims the key. A home without room refuses a server that does
+//!   not exist yet.
 //! - **Inquiry** (`engine/inquiry.rs`). A home without authority asks all members what they have of one key, and has authority over
 //!   it when all have answered. So nobody waits for the copies of all keys. A member that has nothing of a key does not own it,
 //!   whatever a record of an earlier epoch says.
@@ -93,7 +95,7 @@
 //! # Founding
 //!
 //! A node that is in no cluster joins a member of one. If it finds none, or if too few members are left to decide, a node *leads*:
-//! it founds a cluster, or goes on with its own.
+//! it founds a cluster, or goes on with its own. A node begins a new *life*, without data, at each start and after each eviction.
 //!
 //! - **Names** (`members/contacts.rs`). Nodes tell each other the names that they know, and dial all of them. A member of a cluster
 //!   that serves forgets names that nobody has met, and after a while those of former members. Each of these is then like a
@@ -101,13 +103,14 @@
 //! - **Greetings** (`members/greetings.rs`). Nodes without a common view send each other their whole greeting at each change.
 //! - **Everybody follows** (`members/everybody.rs`). A leader asks all nodes that it knows twice. First each says that it is in no
 //!   cluster; then each follows, still in the same life. The first view after a loss has a later epoch than any that the dead can
-//!   have decided. Nodes that come and go under new names begin by number, and ask no name that they are not linked with.
+//!   have decided. Nodes that come and go under new names are told how many of them begin a cluster, and ask only those that they
+//!   are linked with.
 //! - **One leader per life** (`members/entry.rs`). In one life, a node asks only one other node to admit it. The life ends when
-//!   that node is lost. A node that was evicted alive waits longer before each attempt, so that a broken link does not change views
-//!   for ever.
+//!   that node is lost. An evicted node returns when it is linked to all members, or else after a wait that doubles with each
+//!   eviction in a row: a broken link must not change views for ever.
 //! - **Admission** (`members/admission.rs`). A newcomer is admitted when all members that live can reach it.
-//! - **Files** (`members/files.rs`). A node writes down whom it follows and which view it is in before it tells others. It waits
-//!   for no process of its own machine that does not run, and asks all that run and were in its cluster.
+//! - **Files** (`members/files.rs`). A node writes down whom it follows and which view it is in before it tells others. It does not
+//!   wait for stopped nodes of its own machine, and asks all that run and were in its cluster.
 //! - **Two clusters** (`members/foreign.rs`). A node belongs to the cluster that it was in last, until it leaves for good or nobody
 //!   else of that cluster is left. Nodes of two clusters may meet, and learn nothing from each other.
 //! - **Connect** (`members/connect.rs`). An operator's `connect` succeeds when the peer is in the view, or says why it is not.
@@ -118,7 +121,8 @@
 //!   pinger out for G > L. A node has a lease while pongs from a strict majority of the members count. It counts itself, unless it
 //!   has voted on the next view. A new view may have another L and G; no promise is shortened by that.
 //! - **Heartbeat** (`members/heartbeat.rs`). A pong waits for the next heartbeat of the ponger, unless its pinger needs it.
-//! - **Serving** (`members/serving.rs`). A node answers clients while it has a lease, is not alone, and refuses no loss.
+//! - **Serving** (`members/serving.rs`). A node answers clients while it has a lease, unless it is alone, or a possible loss waits
+//!   for an operator.
 //! - **Lease of one view** (`part/input.rs`). A part answers only when it has installed the view of the lease.
 //!
 //! # Rest
@@ -151,12 +155,12 @@
 //! # Casts and timers
 //!
 //! - **Casts** (`part/casts.rs`). What a handler says to other servers leaves when all keepers have the state behind it, and the
-//!   node has a lease.
+//!   node has a lease. It is dropped if the server moves first, or if too much waits.
 //! - **Timers** (`engine/timers.rs`). A server can want a call later. The time is in its backup, and the home of its key sees to it
-//!   until a version has the end of the timer.
+//!   until a backup records that the timer has rung.
 //! - **Ringing** (`part/ringer.rs`). The call of a timer is a cast, or a suspect if a lost node may have died with it.
-//! - **Watchers** (`part/watchers.rs`). The owner tells a node that has asked for a version of the next change, once. Meanwhile the
-//!   server does not go to rest.
+//! - **Watchers** (`part/watchers.rs`). A node that has asked for the version of a server is told once of its next change.
+//!   Meanwhile the server does not go to rest.
 //!
 //! # Frames
 //!

@@ -1,5 +1,5 @@
 //! The memory that makes a retry safe: the last requests of a server, each with its reply. It is part of the state that
-//! is backed up, so that it moves with the server from node to node (invariant I3).
+//! is backed up, so that it moves with the server from node to node.
 //!
 //! Rule: **Replies** (retries).
 //!

@@ -638,7 +638,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Names one request of a client, so that a retry is recognised (exactly once, invariant I3).
+/// Names one request of a client, so that a retry is recognised.
 ///
 /// A retry has the same id as the first try; two requests never share one.
 // Packed, since there are many requests and they are moved a lot: with an alignment of 16 bytes, each would be a quarter

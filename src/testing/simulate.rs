@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::actors::instance::Instance;
-use crate::actors::part::Home;
+use crate::actors::part::ThisNode;
 use crate::actors::server::{AwakeServer, Health, Hosting, Served};
 use crate::call::{self, CallFailure};
 use crate::encoding;
@@ -139,7 +139,7 @@ struct World<'a, G: GenServer> {
     hosting: Arc<Hosting<G>>,
     planted: Planted,
     call: &'a dyn Fn(u64) -> G::Call,
-    home: Home,
+    this_node: ThisNode,
     key: Key,
     dice: StdRng,
     now: u64,
@@ -182,19 +182,19 @@ impl<'a, G: GenServer> World<'a, G> {
             terms: Default::default(),
             later: Default::default(),
         };
-        let home = Home {
+        let this_node = ThisNode {
             name: NodeName::new("simulated"),
             calls: Arc::new(NoOthers),
             crashes: None,
             release: String::new(),
             open_calls: Default::default(),
-            limits: Default::default(),
+            throttles: Default::default(),
         };
         let mut world = Self {
             hosting,
             planted,
             call,
-            home,
+            this_node,
             key: Key::new(Kind::of(G::NAME), "simulated"),
             dice,
             now: 0,
@@ -396,7 +396,7 @@ impl<'a, G: GenServer> World<'a, G> {
         let instance = Instance::new(self.key.clone(), gen_, 0);
         let mut health = Health::Crashed;
         if !is_ended {
-            let served = finish(server, &instance, &self.home, &request);
+            let served = finish(server, &instance, &self.this_node, &request);
             health = served.health;
             let (key, ran) = (self.key.clone(), served.ran);
             self.step(
@@ -557,7 +557,7 @@ impl<'a, G: GenServer> World<'a, G> {
         let mut server = AwakeServer::new(Arc::clone(&self.hosting), state.clone(), 0);
         let instance = Instance::new(self.key.clone(), Epoch(1), 0);
         let request = call::without_id(call);
-        match finish(&mut server, &instance, &self.home, &request).ran {
+        match finish(&mut server, &instance, &self.this_node, &request).ran {
             Ran::Done { reply, data } => (data.unwrap_or_else(|| state.clone()), essence(&reply)),
             Ran::Unknown => unreachable!("it is no retry"),
         }
@@ -586,10 +586,10 @@ impl<'a, G: GenServer> World<'a, G> {
 fn finish<G: GenServer>(
     server: &mut AwakeServer<G>,
     instance: &Instance,
-    home: &Home,
+    this_node: &ThisNode,
     request: &Request,
 ) -> Served {
-    let mut serving = std::pin::pin!(server.serve(instance, home, request));
+    let mut serving = std::pin::pin!(server.serve(instance, this_node, request));
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     for _ in 0..YIELDS_MAX {
         if let std::task::Poll::Ready(served) = serving.as_mut().poll(&mut cx) {

@@ -310,7 +310,7 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
             Msg::Agree {
                 epoch: if dice.percent(70) { view.epoch } else { epoch },
                 dead: many(dice),
-                parted: many(dice),
+                handed_over: many(dice),
                 step,
             }
         }

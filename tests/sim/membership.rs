@@ -62,9 +62,9 @@ impl Cluster {
             members::Msg::Farewell {
                 handed_over: true, ..
             } => vec![from],
-            members::Msg::Agree { dead, parted, .. } => {
-                dead.iter().filter(|id| parted.contains(id)).collect()
-            }
+            members::Msg::Agree {
+                dead, handed_over, ..
+            } => dead.iter().filter(|id| handed_over.contains(id)).collect(),
             _ => return,
         };
         if let Some(process) = self.processes.get_mut(&p) {

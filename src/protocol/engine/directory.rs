@@ -85,7 +85,8 @@ impl Directory<'_> {
         }
     }
 
-    /// Decides on the claim of the home itself. `host` is the node that may own the key: see [`owner_for`].
+    /// Decides on the claim of the home itself, for the requests that wait here, those of peers too.
+    /// `host` is the node that may own the key: see [`owner_for`].
     pub(super) fn claim_here(
         &mut self,
         key: Swept<'_>,

@@ -40,7 +40,7 @@ impl Keeper<'_> {
             // A late Put of an owner that has put the server to rest since. It does not wait for an acknowledgement.
             Some(Stored::Own(own)) if (gen_, ver) < (own.gen_, own.ver) => false,
             Some(Stored::Rec(rec)) if rec.gen_ > gen_ && rec.ver > ver => false,
-            // I1': at most one node owns a key at a time.
+            // At most one node owns a key at a time.
             Some(Stored::Own(own)) => {
                 let ours = format!("generation {} and version {}", own.gen_, own.ver);
                 refuse(

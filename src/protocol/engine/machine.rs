@@ -96,7 +96,7 @@ impl Engine {
 
     /// Sets the limit for the keys of this part, owned or copied. Beyond it, the part refuses new servers.
     #[must_use]
-    pub fn with_slots_max(mut self, slots_max: usize) -> Self {
+    pub fn with_servers_max(mut self, slots_max: usize) -> Self {
         self.slots.set_max(slots_max);
         self
     }

@@ -437,19 +437,6 @@ pub enum Input {
         /// The outcome.
         ran: Ran,
     },
-    /// The server of `key` handled a request that a client of this node sent to it directly, not through this part.
-    Served {
-        /// The driver's name for the request; used once.
-        token: u64,
-        /// The key.
-        key: Key,
-        /// The generation of the server.
-        gen_: Epoch,
-        /// The request.
-        request: Request,
-        /// The outcome.
-        ran: Ran,
-    },
     /// The server of `key` ended. With `again`, a `Restart` follows. Otherwise the next request starts the server.
     Exited {
         /// The key.

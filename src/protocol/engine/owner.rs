@@ -125,8 +125,8 @@ impl Owner<'_> {
         self.own.unlist_if_settled();
     }
 
-    /// Drops the reply just computed if there is no room for it. Its client hears that the outcome is unknown. The server
-    /// remembers the reply, and a retry with the same id gets it.
+    /// Drops the reply just computed if there is no room for it. Its client hears that the outcome is unknown. If the
+    /// client gave an id, the server remembers the reply for its retry.
     fn shed(&mut self, out: &mut dyn Effects) {
         if !self.books.has_room(0)
             && let Some(handled) = self.own.waiting_mut().pop_back()

@@ -34,7 +34,7 @@
 //!   requests. Each such message does that once, so requests do not go in circles for long, and ids keep the server from
 //!   handling them twice.
 //!
-//! A server goes to rest only when the barrier is complete. Then every member is in this epoch and done with its sync, no copy
+//! A server goes to rest only when the barrier is complete. Then every member is in this epoch and has said *done*, no copy
 //! of an earlier epoch is under way, and `healing` is free for the Holds. A leaving node puts no server to rest: the barrier
 //! hands over what it owns anyway.
 //!

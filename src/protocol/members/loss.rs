@@ -203,7 +203,7 @@ impl Losses {
     /// or less than a majority goes on, and the others may have served without it.
     ///
     /// The others can have served only if half of the members vanished, or more. With fewer, they needed the vote of a node that
-    /// `parted` for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
+    /// handed over for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
     fn report(
         &mut self,
         facts: &Facts,

@@ -32,7 +32,7 @@ pub enum Msg {
         /// Identities that the sender knows to be dead (they never come back, so this may be passed on).
         dead: Vec<NodeId>,
         /// The identities in `dead` that had handed over their data before they ended, so that nothing is lost with them.
-        parted: Vec<NodeId>,
+        handed_over: Vec<NodeId>,
         /// The step.
         step: agreement::Msg,
     },

@@ -181,7 +181,7 @@ impl Voter<'_> {
         let agree = Msg::Agree {
             epoch: view.epoch,
             dead: dead.cloned().collect(),
-            parted: self.handed_over.iter().cloned().collect(),
+            handed_over: self.handed_over.iter().cloned().collect(),
             step,
         };
         self.out.push(send(to, agree));

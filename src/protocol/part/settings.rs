@@ -55,7 +55,7 @@ impl Settings {
     pub(super) fn engine(&self, me: NodeId, view: View) -> Engine {
         let mut engine = Engine::new(me, view, self.backups, self.waiting_max, self.index)
             .with_bytes_max(self.bytes_max)
-            .with_slots_max(self.servers_max)
+            .with_servers_max(self.servers_max)
             .with_blanks_for(self.blank_ticks);
         engine.plant(self.planted);
         if let Some(places) = self.swept_at_once {

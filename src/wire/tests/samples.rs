@@ -266,7 +266,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     let agree = |step| members::Msg::Agree {
         epoch,
         dead: vec![id("b@h")],
-        parted: vec![id("c@h")],
+        handed_over: vec![id("c@h")],
         step,
     };
     let greeting = |role, view: Option<View>| {

@@ -100,7 +100,7 @@ fn a_claim_before_the_barrier_is_answered_after_it() {
 fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
     let full = |me| {
         let mut part = Fixture::of(me);
-        part.engine = part.engine.with_slots_max(0);
+        part.engine = part.engine.with_servers_max(0);
         part
     };
     let mut home = full("a@h");
@@ -129,7 +129,7 @@ fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
 #[test]
 fn a_full_home_still_hands_out_a_server_at_rest() {
     let mut home = Fixture::of("a@h");
-    home.engine = home.engine.with_slots_max(0);
+    home.engine = home.engine.with_servers_max(0);
     home.hear("b@h", home.hold(1, 3, "3"));
     assert_eq!(grants(&home.claimed("c@h")), 1);
 }

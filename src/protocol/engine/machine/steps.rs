@@ -24,13 +24,6 @@ impl Engine {
                 request,
                 hint,
             } => return self.ask(token, key, request, hint, out),
-            Input::Served {
-                token,
-                key,
-                gen_,
-                request,
-                ran,
-            } => return self.served(leased, (&key, gen_), (token, request), ran, out),
             Input::Ran { key, gen_, ran } => return self.ran(leased, (&key, gen_), ran, out),
             Input::Message { from, epoch, msg } => self.message(leased, &from, epoch, msg, out),
             Input::List { token, kind, from } => self.lister().list(leased, token, kind, from, out),
@@ -117,7 +110,7 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes the step of an [`Input::Served`]. `gen_` is the generation of the server, `ran` the outcome of the request.
+    /// Takes the outcome of a request that a client of this node sent to the server directly, not through this part.
     pub fn served(
         &mut self,
         leased: bool,

@@ -29,7 +29,7 @@ struct Derived {
     /// How many slots with this stamp lack copies.
     unsettled: usize,
     /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. A key that only
-    /// the sync of this epoch waits for is in `healing` alone.
+    /// the barrier of this epoch waits for is in `healing` alone.
     lagging: Lagging,
     timers: Timers,
 }

@@ -24,8 +24,8 @@ pub(crate) type Stamp = u16;
 /// The current keepers of a key, each with the highest version of this generation that it acknowledged; mostly there is one.
 type Keepers = SmallVec<[(NodeId, Option<u64>); 1]>;
 
-/// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, since the
-/// processor's cache has no room for all keys.
+/// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, so that a
+/// request touches few cache lines.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[repr(C)]
 pub(crate) struct Own {
@@ -35,9 +35,9 @@ pub(crate) struct Own {
     pub(crate) put_at: u64,
     /// Where the key is in `lagging`.
     pub(crate) listed: Listed,
-    /// Keepers must have this version before this node is done with the epoch's sync.
+    /// Keepers must have this version before this node says *done*.
     pub(super) sync_ver: u64,
-    /// Whether this epoch's sync waits for the key.
+    /// Whether this epoch's barrier waits for the key.
     pub(super) unsettled: bool,
     pub(crate) server: Server,
     pub(super) stamp: Stamp,
@@ -84,7 +84,7 @@ pub(crate) enum Slot {
 }
 
 impl Own {
-    /// A key whose server has just been started. `unsettled`: whether this epoch's sync waits for the key.
+    /// A key whose server has just been started. `unsettled`: whether this epoch's barrier waits for the key.
     pub(crate) fn new(
         gen_: Epoch,
         ver: u64,
@@ -127,7 +127,7 @@ impl Own {
         self.acked() != Some(self.ver)
     }
 
-    /// Whether this epoch's sync need not wait for this key: the keepers have every version that can have been answered before
+    /// Whether this epoch's barrier need not wait for this key: the keepers have every version that can have been answered before
     /// this epoch. Without keepers there is nothing to wait for, and this node answers nobody.
     pub(super) fn is_synced(&self) -> bool {
         self.acked().is_some_and(|ver| ver >= self.sync_ver)

@@ -1,4 +1,4 @@
-//! A hash table from numbers to requests. It must be fast, since every forwarded request is looked up in one. Iteration goes in
+//! A hash table from numbers to values. It must be fast, since every forwarded request is looked up in one. Iteration goes in
 //! the order of the numbers, so that equal parts take equal steps. A new request takes the place of the last one that was
 //! removed: this memory is in the cache, and needs no allocation.
 

@@ -185,7 +185,7 @@ fn a_leaver_tells_those_that_its_vote_may_leave_out() {
     let msg = Msg::Agree {
         epoch: c.view().epoch,
         dead: Vec::new(),
-        parted: Vec::new(),
+        handed_over: Vec::new(),
         step: agreement::Msg::Accept { ballot, view },
     };
     let before = c.view().epoch;

@@ -132,11 +132,11 @@ impl Members {
             Msg::Agree {
                 epoch,
                 dead,
-                parted,
+                handed_over,
                 step,
             } => {
                 if news::is_current_step(&self.facts, from, epoch, out) {
-                    self.on_agree(from, dead, parted, step, out)?;
+                    self.on_agree(from, dead, handed_over, step, out)?;
                 }
             }
             Msg::ViewIs { view, asked } => self.on_view_is(from, view, asked, out)?,

@@ -117,7 +117,7 @@ fn a_refused_proposal_greeting_or_join_is_told_with_what_arrived_and_what_was_ex
     let proposal = Msg::Agree {
         epoch: view.epoch,
         dead: Vec::new(),
-        parted: Vec::new(),
+        handed_over: Vec::new(),
         step: agreement::Msg::Accept { ballot, view },
     };
     let reason = "a proposal is for epoch 2; expected epoch 3, or the first after a loss";

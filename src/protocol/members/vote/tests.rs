@@ -70,7 +70,7 @@ fn who_voted_pongs_nobody_until_the_decision() {
     let vote = Msg::Agree {
         epoch,
         dead: vec![],
-        parted: Vec::new(),
+        handed_over: Vec::new(),
         step: prepare,
     };
     for msg in [vote, ping] {
@@ -103,7 +103,7 @@ fn a_node_has_no_say_in_its_own_eviction() {
         let msg = Msg::Agree {
             epoch: node.view().epoch,
             dead: Vec::new(),
-            parted: Vec::new(),
+            handed_over: Vec::new(),
             step,
         };
         let (mut node, from, mut effects) = (node.clone(), from.clone(), Vec::new());
@@ -133,7 +133,7 @@ fn a_node_votes_for_a_view_with_several_newcomers_and_installs_it() {
     let vote = Msg::Agree {
         epoch,
         dead: Vec::new(),
-        parted: Vec::new(),
+        handed_over: Vec::new(),
         step: accept,
     };
     let mut out = Vec::new();
