@@ -144,9 +144,18 @@ impl Ports {
         token_of(serial, self.entries.insert(entry))
     }
 
+    /// Reads the memory of these clients' ports, all at once: it has left the cache while they waited.
+    pub(super) fn prefetch(&self, tokens: impl Iterator<Item = u64>) {
+        for entry in tokens.filter_map(|token| self.entries.get(place_of(token))) {
+            if let Port::Call(port, _) = &entry.port {
+                std::hint::black_box(port.is_closed());
+            }
+        }
+    }
+
     /// Takes a client out, if it still waits.
     pub(super) fn take(&mut self, token: u64) -> Option<Port> {
-        let place = (token & u64::from(u32::MAX)) as usize;
+        let place = place_of(token);
         let entry = self.entries.get(place)?;
         (token_of(entry.serial, place) == token).then(|| self.entries.remove(place).port)
     }
@@ -172,6 +181,10 @@ impl Ports {
         });
         late
     }
+}
+
+fn place_of(token: u64) -> usize {
+    (token & u64::from(u32::MAX)) as usize
 }
 
 /// The highest bit stays free: such tokens are the part's own.

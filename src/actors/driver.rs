@@ -404,6 +404,7 @@ impl Driver {
     }
 
     /// Gives the part one input, and carries out the effects.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn step(&mut self, input: Input) {
         self.part.handle(self.lease, input);
         self.carry_out();
@@ -481,6 +482,8 @@ impl Driver {
         handle.load.set_held(self.part.engine().held_bytes());
         round.seen.clear();
         handle.load.take_outcomes(take(&mut round.outcomes));
+        self.ports
+            .prefetch(round.answers.iter().map(|(token, _)| *token));
         for (token, answer) in round.answers.drain(..) {
             if let Some(port) = self.ports.take(token) {
                 port.answer(answer);

@@ -98,6 +98,8 @@ impl Part {
     }
 
     /// Takes one input.
+    // Inlined, a caller that names its input goes straight to that arm, and copies no `Input`.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn handle(&mut self, lease: Leased, input: Input) {
         let leased = lease.is_in(self.engine.view());
         match input {
@@ -190,7 +192,11 @@ impl Part {
         }
         let leased = lease.is_in(self.engine.view());
         // Only what waited for these keys is looked at: much may wait for another keeper, which hangs.
+        let is_awaited = !self.casts.is_empty() || self.watchers.have_changes();
         let on_ack = |key: &Key, engine: &Engine, out: &mut Out| {
+            if !is_awaited {
+                return;
+            }
             self.casts.release_of(key, engine, leased, &mut out.effects);
             if let Some(news) = self.watchers.news_of(key, engine) {
                 news.tell(&self.me, engine.view(), out);
@@ -203,8 +209,9 @@ impl Part {
 
     /// The next thing that the driver must do. The driver takes all effects before it gives the next input: an effect may end the
     /// server that this input comes from.
+    #[inline]
     pub fn next_effect(&mut self) -> Option<Effect> {
-        self.out.effects.pop_front()
+        self.out.next_effect()
     }
 
     /// Fills `frame`, which must be empty, for the next peer that may get one. Returns that peer and the head of the frame. The later
@@ -328,7 +335,7 @@ impl Part {
     /// Begins anew, and tells all who wait for the life that is over.
     fn dissolve(&mut self, me: NodeId, view: View) {
         let mut over = std::mem::replace(self, Self::new(me, view, self.settings));
-        self.out.effects = over.out.effects;
+        self.out.effects = std::iter::from_fn(|| over.next_effect()).collect();
         over.casts.abandon(&mut self.out.effects);
         for (token, maybe) in over.engine.dissolve() {
             let answer = if maybe {
@@ -367,6 +374,7 @@ impl Part {
     }
 
     /// Ends every input.
+    #[inline]
     fn follow_up(&mut self) {
         self.interpret_all();
         if let Some(epoch) = self.turn.take_if(|_| !self.engine.has_suspects()) {
@@ -374,6 +382,7 @@ impl Part {
         }
     }
 
+    #[inline]
     fn interpret_all(&mut self) {
         while let Some(effect) = self.out.next_of_engine() {
             self.interpret(effect);
@@ -381,6 +390,7 @@ impl Part {
     }
 
     /// Carries out an effect of the engine, or passes it on to the driver.
+    #[inline(never)]
     fn interpret(&mut self, effect: engine::Effect) {
         use engine::Effect as Of;
         let effect = match effect {

@@ -33,7 +33,9 @@ impl Keys {
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
-        self.queued.remove(key.hash());
+        if !self.is_empty() {
+            self.queued.remove(key.hash());
+        }
     }
 
     pub(super) fn contains(&self, key: &Key) -> bool {

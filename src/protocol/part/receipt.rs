@@ -43,15 +43,9 @@ pub(super) fn take_in<'a, E>(
             kept.iter().for_each(|(key, _)| on_ack(key, engine, out));
         }
     }
-    // A copy that had to wait for its view is acknowledged by a message of its own.
-    let mut acked = Vec::new();
-    let messages = messages.into_iter().inspect(|read| {
-        if let Ok(Read::Other(Msg::PutAck { key, .. })) = read {
-            acked.push(key.clone());
-        }
-    });
-    let mut except = Vec::new();
-    let read = read(engine, leased, from, head.epoch, messages, &mut except, out);
+    let mut notes = Notes::default();
+    let read = read(engine, leased, from, head.epoch, messages, &mut notes, out);
+    let Notes { except, acked } = notes;
     acked.iter().for_each(|key| on_ack(key, engine, out));
     if head.number > 0 {
         let copies = match same_epoch && read.is_ok() {
@@ -65,14 +59,23 @@ pub(super) fn take_in<'a, E>(
     read
 }
 
-/// Handles the messages of a frame. Adds the places of the copies that we do not keep to `except`.
+/// What we note while we read the messages of a frame.
+#[derive(Default)]
+struct Notes {
+    /// The places of the copies that we do not keep.
+    except: Vec<u32>,
+    /// The keys that a message of their own acknowledges, since their copies had to wait for a view.
+    acked: Vec<Key>,
+}
+
+/// Handles the messages of a frame.
 fn read<'a, E>(
     engine: &mut Engine,
     leased: bool,
     from: &NodeId,
     epoch: Epoch,
     messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
-    except: &mut Vec<u32>,
+    notes: &mut Notes,
     out: &mut Out,
 ) -> Result<(), E> {
     let mut messages = messages.into_iter();
@@ -89,13 +92,13 @@ fn read<'a, E>(
             match read? {
                 Read::Copy(key, copied) if same_epoch => {
                     if !engine.keep(from, key, copied, out) {
-                        except.push(place);
+                        notes.except.push(place);
                     }
                     place += 1;
                 }
                 Read::Other(Msg::Patch(patch)) if same_epoch => {
                     if !engine.patch(from, &patch, out) {
-                        except.push(place);
+                        notes.except.push(place);
                     }
                     place += 1;
                 }
@@ -103,10 +106,15 @@ fn read<'a, E>(
                     let msg = copied.to_msg(key.to_key());
                     engine.receive(leased, from, epoch, msg, out);
                 }
-                Read::Other(msg) => engine.receive(leased, from, epoch, msg, out),
+                Read::Other(msg) => {
+                    if let Msg::PutAck { key, .. } = &msg {
+                        notes.acked.push(key.clone());
+                    }
+                    engine.receive(leased, from, epoch, msg, out);
+                }
                 Read::NotKnown { what, is_copy } => {
                     if is_copy {
-                        except.push(place);
+                        notes.except.push(place);
                         place += 1;
                     }
                     if engine.view().contains(from) {

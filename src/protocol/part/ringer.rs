@@ -10,11 +10,8 @@ use std::collections::BTreeMap;
 use super::super::engine::Engine;
 use super::super::types::Key;
 use super::effect::{Cast, Effect};
-use super::out::Out;
+use super::out::{OWN_TOKENS, Out};
 use super::requests;
-
-/// The part's own tokens begin here. Those of its driver are lower.
-const OWN_TOKENS: u64 = 1 << 63;
 
 /// The calls of timers for which a part waits itself. They are requests of the engine, whose limit bounds them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

@@ -62,6 +62,7 @@ impl Watchers {
     }
 
     /// Whether somebody waits for a change of the server.
+    #[inline]
     pub(super) fn has(&self, key: &Key) -> bool {
         let is_in = |period: &Index<_>| period.get(number(key)).is_some();
         self.len() > 0 && (is_in(&self.young) || is_in(&self.old))
@@ -85,6 +86,11 @@ impl Watchers {
         }
         self.changed.remove(key);
         Some(self.take(key))
+    }
+
+    /// Whether a change waits for its keepers.
+    pub(super) fn have_changes(&self) -> bool {
+        !self.changed.is_empty()
     }
 
     /// Takes the news of all servers.
