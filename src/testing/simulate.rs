@@ -483,7 +483,9 @@ impl<'a, G: GenServer> World<'a, G> {
                 Some(_) => self.failure = Some(shown(outcome)),
                 None => self.has_succeeded = true,
             }
-            self.history[call].answer = Some((self.now, essence(outcome)));
+            // If two nodes were lost with a call, the report names them. It is no answer of the handler.
+            let is_condemned = matches!(call::failure(outcome), Some(CallFailure::Crashed(crash)) if crash.node != self.this_node.name.as_str());
+            self.history[call].answer = (!is_condemned).then(|| (self.now, essence(outcome)));
         }
         let pause = self.roll(1..200);
         self.after(pause, Event::Ask(client));
@@ -646,6 +648,20 @@ mod tests {
             *total += n;
             to.reply(total)
         }
+    }
+
+    #[test]
+    fn a_call_that_was_with_two_lost_nodes_is_no_fault_of_the_server() {
+        let add = |n| Add(n % 1_000 + 1, ReplyTo::NOBODY);
+        let condemns = |seed: &u64| {
+            let mut world = World::new(*seed, Arc::new(Hosting::new(Counter)), &add, Planted::NONE);
+            world.run();
+            world.failure.is_some()
+        };
+        let seed = (0..10_000)
+            .find(condemns)
+            .expect("some run has such a call");
+        assert_eq!(run(seed, Counter, &add, Planted::NONE), Ok(None));
     }
 
     #[test]
