@@ -58,7 +58,7 @@ const BUDGET: Budget = Budget {
     many_owner: 3.9,
     many_keeper: 0.25,
     wire: 37.0,
-    instructions: if IS_OPTIMISED { 22_100.0 } else { 52_000.0 },
+    instructions: if IS_OPTIMISED { 17_200.0 } else { 52_000.0 },
 };
 
 /// Whether this was built as `.ci/run` builds the tests.

@@ -24,7 +24,7 @@ fn what_a_leaver_applied_without_an_id_is_unknown() {
 }
 
 #[test]
-fn a_node_that_quiesces_refuses_its_clients_and_says_when_it_is_quiet() {
+fn a_node_that_quiesces_refuses_its_clients_and_becomes_quiet() {
     let mut part = Fixture::owner_of_an_unacked_version();
     assert_eq!(part.step(Input::Quiesce), []);
     assert_eq!(answers(&part.ask(2, request(2))), [(2, Answer::Leaving)]);

@@ -177,9 +177,10 @@ fn the_wait_after_an_eviction_outlasts_a_leader() {
 #[test]
 fn the_wait_doubles_with_each_eviction_in_a_row_up_to_a_limit() {
     let (a, _) = follower(2);
-    let (facts, mut entry) = (a.node.facts(), super::Entry::default());
+    let (mut facts, mut entry) = (a.node.facts().clone(), super::Entry::default());
+    facts.joined = facts.now;
     for times in [2, 4, 8, 16, 32, 64, 64] {
-        entry.on_evicted(facts);
+        entry.on_evicted(&facts);
         let wait = entry.rejoin.at - facts.now;
         assert_eq!(wait.0, times * facts.timings().suspicion.0);
     }
