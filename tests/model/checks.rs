@@ -72,8 +72,8 @@ fn has_duplicate(w: &World) -> bool {
 
 /// A share of the states, the same in every run.
 fn is_sample(w: &World, every: u64) -> bool {
-    use std::hash::{DefaultHasher, Hash, Hasher};
-    let mut hasher = DefaultHasher::new();
+    use std::hash::{Hash, Hasher};
+    let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
     w.hash(&mut hasher);
     every != 0 && hasher.finish().is_multiple_of(every)
 }

@@ -12,7 +12,6 @@
 //! - messages that can never again have an effect are dropped, so that equal futures are one state.
 
 use std::collections::VecDeque;
-use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -178,7 +177,7 @@ impl Node {
     /// Computes the identity of the node's state.
     pub(super) fn seal(&mut self) {
         self.part.forget_history(&KEY);
-        let mut hasher = DefaultHasher::new();
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
         self.part.hash(&mut hasher);
         self.running.hash(&mut hasher);
         self.hash = hasher.finish();

@@ -1,7 +1,7 @@
 //! The state of the model, what can happen to it, and what comes of that.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
@@ -78,7 +78,7 @@ struct Shared<T>(u64, Arc<T>);
 
 impl<T: Hash> Shared<T> {
     fn new(value: T) -> Self {
-        let mut hasher = DefaultHasher::new();
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
         value.hash(&mut hasher);
         Self(hasher.finish(), Arc::new(value))
     }
