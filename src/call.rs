@@ -8,6 +8,7 @@
 
 mod id;
 mod outcome;
+mod timers;
 
 use std::cell::Cell;
 use std::fmt;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::watch;
 
+use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -31,8 +33,9 @@ use crate::sync::lock;
 
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, Passing, REASON_MAX, answered, failed, failure, read_outcome,
+    CallFailure, Passing, REASON_MAX, answered, failed, failure, is_refusal, read_outcome, refused,
 };
+pub(crate) use timers::ListedTimer;
 
 /// The first byte of what is asked: handle this call.
 const CALL: u8 = 0;
@@ -43,6 +46,8 @@ const DELETE: u8 = 2;
 // 3 and 4 are the requests that a part knows: see `protocol/part/requests.rs`.
 /// Say at once for whom the handler waits: see [`Question`].
 const WHOM: u8 = 5;
+/// List the timers.
+const TIMERS: u8 = 6;
 
 /// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
 /// chain, the call waits until its client gives up.
@@ -87,12 +92,14 @@ pub(crate) enum Operation<'a> {
     },
     /// Delete the state.
     Delete,
-    /// Handle the call that the server wanted to get by that time, in milliseconds since 1970.
-    Timer(u64),
+    /// Handle the call of a timer, if that is still due.
+    Timer,
     /// Say for whom the handler waits. A busy server answers at once: see [`Question`].
     Whom,
     /// Say which version the state has. The part tells the node that asked of the next change: see [`requests::watcher`].
     Version,
+    /// List the timers.
+    Timers,
 }
 
 impl<'a> Operation<'a> {
@@ -108,7 +115,8 @@ impl<'a> Operation<'a> {
             DELETE => Self::Delete,
             requests::WATCH => Self::Version,
             WHOM => Self::Whom,
-            _ => Self::Timer(requests::time_of(asked)?),
+            TIMERS => Self::Timers,
+            _ => requests::time_of(asked).map(|_| Self::Timer)?,
         })
     }
 }
@@ -178,6 +186,11 @@ pub(crate) fn delete() -> Request {
     request_of(Blob::from(&[DELETE]), false)
 }
 
+/// The request for the timers of a server.
+pub(crate) fn timers() -> Request {
+    request_of(Blob::from(&[TIMERS]), false)
+}
+
 /// The same request, from a client with this id, or from a handler for which these servers wait.
 pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u64]) -> Request {
     let mut payload = Vec::new();
@@ -242,7 +255,7 @@ pub struct Version {
     pub number: u64,
 }
 
-/// Carries calls to their servers. A node does.
+/// Carries calls to their servers, and has the time and the chance that they need. A node does, or a simulation.
 pub(crate) trait Calls: Send + Sync {
     /// Begins a call. Its outcome may be there at once. If the client stops waiting for it, the call goes on.
     ///
@@ -271,6 +284,26 @@ pub(crate) trait Calls: Send + Sync {
     /// # Errors
     /// The node has stopped.
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError>;
+
+    /// Whether the node has left, or has begun to. No retry helps then.
+    fn has_left(&self) -> bool {
+        false
+    }
+
+    /// The time since 1970.
+    fn now_ms(&self) -> u64 {
+        clock::now_ms()
+    }
+
+    /// Waits so long.
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(time))
+    }
+
+    /// A number that no other call of this function returns.
+    fn random(&self) -> u128 {
+        rand::random()
+    }
 }
 
 /// A call that was begun.
@@ -401,10 +434,10 @@ mod tests {
             );
         }
         assert_eq!(Operation::read(delete().call()), Some(Operation::Delete));
-        assert_eq!(Operation::read(timer(7).call()), Some(Operation::Timer(7)));
+        assert_eq!(Operation::read(timer(7, 9).call()), Some(Operation::Timer));
         let node = NodeName::new("a@h");
         assert_eq!(watcher(&watch(&node)), Some(node));
-        assert_eq!(watcher(&timer(7)), None);
+        assert_eq!(watcher(&timer(7, 9)), None);
         assert_eq!(Operation::read(&[9]), None);
         assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
     }

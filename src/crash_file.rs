@@ -29,6 +29,8 @@ pub(crate) struct CrashFile {
     /// The state before the call. None if the server was new.
     pub(crate) state: Option<Blob>,
     pub(crate) call: Blob,
+    /// The time that the handler saw, since 1970. Files of 0.2.2 and before have none.
+    pub(crate) now_ms: Option<u64>,
 }
 
 impl CrashFile {
@@ -85,6 +87,7 @@ mod tests {
             reason: "because".to_owned(),
             state: None,
             call: Blob::from(b"call"),
+            now_ms: Some(7),
         }
     }
 

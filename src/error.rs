@@ -200,8 +200,7 @@ fn others(running: &[NodeName]) -> String {
     }
 }
 
-/// Why a call has no answer. Only [`Unknown`](Self::Unknown) and [`Lost`](Self::Lost) leave open whether it was carried out; with
-/// [`Answer`](Self::Answer), it was.
+/// Why a call has no answer. [`outcome`](Self::outcome) says whether it was carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// This node is in no cluster, so that nothing could be backed up. Not carried out.
@@ -235,7 +234,7 @@ pub enum CallError {
     )]
     Loop,
     /// No answer came in time. The call may have been carried out, or not: a retry with the same id is safe (see
-    /// [`Server::once`](crate::Server::once)).
+    /// [`Server::with_id`](crate::Server::with_id)).
     #[error(
         "no answer within {timeout_ms} ms: the outcome is unknown; ask again, with the same request id to be safe"
     )]
@@ -267,9 +266,70 @@ pub enum CallError {
     /// not change.
     #[error("not carried out: {0}")]
     Codec(String),
-    /// The call was carried out, and its answer cannot be read, or is forgotten: see [`Server::once`](crate::Server::once).
+    /// The call was carried out, and its answer cannot be read, or is forgotten: see [`Server::with_id`](crate::Server::with_id).
     #[error("carried out, but the answer is lost: {0}")]
     Answer(String),
+}
+
+/// What became of a call that has no answer: see [`CallError::outcome`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Outcome {
+    /// The call has not changed its server, and never will.
+    NotDone,
+    /// The call may have been carried out, or may still be. A retry is safe only [with the same id](crate::Server::with_id).
+    Unknown,
+    /// The call was carried out. Only its answer is missing.
+    Done,
+}
+
+impl CallError {
+    /// Whether the call was carried out. This speaks of the server that was called: what its handler did elsewhere stays done.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Self::Unknown { .. } | Self::Lost => Outcome::Unknown,
+            Self::Answer(_) => Outcome::Done,
+            Self::Alone
+            | Self::Suspended(_)
+            | Self::OtherCookie(_)
+            | Self::PossibleLoss(_)
+            | Self::Leaving
+            | Self::Crashed(_)
+            | Self::Failed(_)
+            | Self::Loop
+            | Self::Overloaded
+            | Self::Full
+            | Self::Key(_)
+            | Self::NotHosted
+            | Self::Codec(_) => Outcome::NotDone,
+        }
+    }
+
+    /// Whether the same call may succeed later, or on another node: the cause is in the cluster, not in the call or its handler.
+    pub fn is_temporary(&self) -> bool {
+        !matches!(
+            self,
+            Self::Crashed(_) | Self::Failed(_) | Self::Key(_) | Self::Codec(_) | Self::Answer(_)
+        )
+    }
+
+    /// The status with which a web server passes this error on.
+    ///
+    /// | status | when | the client or the balancer |
+    /// | --- | --- | --- |
+    /// | 400 | the key is no name | changes the request |
+    /// | 500 | the handler failed or crashed, or a value cannot be read | does not retry |
+    /// | 503 | not done, and [temporary](Self::is_temporary) | retries, on any node |
+    /// | 504 | the outcome is unknown | retries with the same id |
+    ///
+    /// A handler that finds fault with the client [refuses](crate::ReplyTo::refuse), and your own type decides the status.
+    pub fn http_status(&self) -> u16 {
+        match self {
+            Self::Key(_) => 400,
+            _ if self.outcome() == Outcome::Unknown => 504,
+            _ if self.is_temporary() => 503,
+            _ => 500,
+        }
+    }
 }
 
 /// Names the nodes with which something may be lost. Empty if only other nodes know them.

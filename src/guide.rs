@@ -1,22 +1,24 @@
 //! How to build on this crate, from the first server to operation. Each page is short, and its example runs.
 //!
 //! 1. [Servers](servers): the first one, its state and its calls
-//! 2. [Errors](errors): what each means for the state, and what to do
+//! 2. [Errors](errors): refusals of your own type, and what each error means for the state
 //! 3. [Retries](retries): calls that are carried out once
 //! 4. [Other servers](other_servers): calls and casts from a handler
-//! 5. [Timers](timers): a call later
-//! 6. [Changes](changes): wait for a new state
+//! 5. [Timers](timers): calls later, and the time
+//! 6. [Changes](changes): a new answer after each change
 //! 7. [Places](places): frontends and backends, and who is where
 //! 8. [Large states](large_states)
 //! 9. [Databases](databases): what must survive the loss of all nodes
 //! 10. [Upgrades](upgrades): the next release, node by node
 //! 11. [Testing](testing): without a cluster, and with losses, splits and retries
-//! 12. [Running](running): several machines
-//! 13. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 14. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
-//! 15. [Design](design): a system in nine steps
-//! 16. [Programs](programs): a to-do server, a shop, a chat
-//! 17. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 12. [Web servers](web): health, status codes, live lists, a stop in time
+//! 13. [Tracing](self::tracing): follow one request across the nodes
+//! 14. [Running](running): several machines
+//! 15. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 16. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 17. [Design](design): a system in nine steps
+//! 18. [Programs](programs): a to-do server, a shop, a chat
+//! 19. [Actors of ractor](ractor) beside the servers, across the nodes
 //!
 //! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
 //! [speed], [how it is checked](checks), [the source](source).
@@ -51,6 +53,7 @@ pages! {
     databases,
     upgrades,
     testing,
+    web,
     running,
     deploy,
     coming_from,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::{Duration, SystemTime};
 
-use crate::log::unlinked;
+use crate::clock::{self, Utc};
+use crate::log::{one_line, unlinked};
 use crate::protocol::members::Status;
 use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -133,6 +135,32 @@ impl fmt::Display for Whereis {
         let node = self.node.as_ref().map_or("(at rest)", NodeName::as_str);
         let (keepers, version) = (list(&self.keepers), self.version);
         write!(f, "node {node} keeper {keepers} version {version}")
+    }
+}
+
+/// A timer of a server: see [`Server::timers`](crate::Server::timers).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct TimerInfo {
+    /// Its name. That of [`send_after`](crate::Context::send_after) is empty.
+    pub name: String,
+    /// When it is due next.
+    pub due: SystemTime,
+    /// The time from one round to the next. None if it rings once.
+    pub every: Option<Duration>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for TimerInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = if self.name.is_empty() {
+            "(no name)"
+        } else {
+            &self.name
+        };
+        write!(f, "{} {}", Utc(clock::to_ms(self.due)), one_line(name))?;
+        self.every
+            .map_or(Ok(()), |every| write!(f, ", every {every:?}"))
     }
 }
 

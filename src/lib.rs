@@ -89,12 +89,16 @@ pub mod security {}
 
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
-pub use error::{AttachError, CallError, ConnectError, Crash, StartError, Stopped};
-pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo, Server};
-pub use info::{LocalServer, ViewInfo, Whereis};
+pub use error::{AttachError, CallError, ConnectError, Crash, Outcome, StartError, Stopped};
+pub use gen_server::handle::Server;
+pub use gen_server::timer::Timer;
+pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
+pub use info::{LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
+pub use node::names::Names;
 pub use node::{Node, NodeBuilder};
 pub use protocol::members::{Failure, Status};
+pub use protocol::part::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
 

@@ -2,6 +2,7 @@
 
 mod commands;
 mod life;
+pub(crate) mod names;
 mod platform;
 
 use std::collections::{BTreeSet, HashMap};
@@ -13,8 +14,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, TryStreamExt};
 use ractor::{Actor, SpawnErr};
+use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use self::life::Life;
@@ -34,7 +35,8 @@ use crate::config::Config;
 use crate::door::{Answer, Door, Question};
 use crate::encoding;
 use crate::error::{CallError, ConnectError, StartError, Stopped};
-use crate::gen_server::{GenServer, Server};
+use crate::gen_server::GenServer;
+use crate::gen_server::handle::Server;
 use crate::guardian::Guardian;
 use crate::info::{LocalServer, ViewInfo, Whereis};
 use crate::log::warn;
@@ -44,8 +46,8 @@ use crate::net::names::PeerSpec;
 use crate::net::registry::{Claim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, Cuts, DialError, Net, NetConfig, incarnation};
-use crate::protocol::PARTS;
 use crate::protocol::defect::Planted;
+use crate::protocol::engine::Request;
 use crate::protocol::members::{Failure, Members, Memory, Status};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::Snapshot;
@@ -460,6 +462,8 @@ impl Node {
         };
         node.start_parts(&view, runners).await?;
         let shared = &node.shared;
+        // There is no membership, so nobody must wait for its answer.
+        shared.members.close();
         shared.lease.set(&view, Millis(u64::MAX));
         shared.info.send_replace(ViewInfo {
             status: Status::Serving,
@@ -677,7 +681,6 @@ impl Node {
         }
     }
 
-    /// Copies all servers of that kind. The caller must hold the `listing` lock meanwhile.
     /// Waits until the inside of this node has answered: its membership, and all parts of the key space. No other node is needed for that. A
     /// node that hangs does not answer. So this is what a watchdog should ask.
     pub async fn respond(&self) {
@@ -688,6 +691,7 @@ impl Node {
         let _ = self.list(Kind::of("")).await;
     }
 
+    /// Copies all servers of that kind. The caller must hold the `listing` lock meanwhile.
     async fn list(&self, kind: Kind) -> Result<Vec<Local>, CallError> {
         let mut local = Vec::new();
         for part in &self.shared.parts {
@@ -696,43 +700,6 @@ impl Node {
             local.extend(answer.await.map_err(|_| CallError::Leaving)?);
         }
         Ok(local)
-    }
-
-    /// The names of all servers of the kind `G` in the cluster, those at rest too, in no order. One that exists all the time is in
-    /// this stream once. The example needs the crate `futures-util`.
-    ///
-    /// ```no_run
-    /// use futures_util::TryStreamExt;
-    /// # use statekeeper::{CallError, GenServer, Node};
-    ///
-    /// # async fn run<Room: GenServer>(node: Node) -> Result<(), CallError> {
-    /// let mut rooms = node.keys::<Room>();
-    /// while let Some(name) = rooms.try_next().await? {
-    ///     println!("{name}");
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// See [`CallError`]. The stream ends after an error.
-    pub fn keys<G: GenServer>(&self) -> BoxStream<'static, Result<String, CallError>> {
-        let kind = Kind::of(G::NAME);
-        let begin = Some((Arc::clone(&self.shared), 0, 0));
-        let pages = stream::try_unfold(begin, move |next| async move {
-            let Some((shared, part, from)) = next else {
-                return Ok(None);
-            };
-            let page = shared.keys(part, kind, from).await?;
-            let (part, from) = match page.to {
-                u64::MAX => (part + 1, 0),
-                to => (part, to),
-            };
-            let next = (part < PARTS).then_some((shared, part, from));
-            let names = page.keys.into_iter().map(|key| Ok(key.name().to_owned()));
-            Ok(Some((stream::iter(names), next)))
-        });
-        Box::pin(pages.try_flatten())
     }
 
     /// Where the server `key` of kind `G` is; none if there is no such server.
@@ -760,11 +727,16 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
-        self.delete_server(key_of::<G>(key)?).await
+        self.ask(key_of::<G>(key)?, call::delete()).await
     }
 
-    async fn delete_server(&self, key: KeyRef<'_>) -> Result<bool, CallError> {
-        let asked = self.calls.ask(key, call::delete(), None)?;
+    /// Asks a server something that needs no handler, and so no type.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        key: KeyRef<'_>,
+        request: Request,
+    ) -> Result<T, CallError> {
+        let asked = self.calls.ask(key, request, None)?;
         let outcome = asked.outcome().await?;
         encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Answer)
     }
@@ -890,7 +862,7 @@ impl Node {
 
     /// Ends the node as the end of its process would: the others hear nothing, and nothing that still runs reaches them.
     pub(crate) async fn crash(&self) {
-        self.shared.leaving.store(true, Ordering::Release);
+        self.shared.begin_leave();
         if let Some(net) = self.shared.net() {
             net.crash().await;
         }

@@ -1,15 +1,18 @@
 //! Tests of your own servers that nothing but this crate can offer. For most tests, a [solo](crate::NodeBuilder::solo) node is
-//! enough. [`Cluster`] has several.
+//! enough. [`Cluster`] has several. A [`Simulation`] runs your servers through faults in virtual time. See [testing](crate::guide::testing).
 
 mod cluster;
 mod linear;
 mod no_others;
 mod simulate;
+mod simulation;
+mod world;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::call::{Calls, Waiting};
+use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::gen_server::{BoxError, Context, GenServer};
@@ -18,9 +21,10 @@ use no_others::NoOthers;
 
 pub use cluster::Cluster;
 pub use simulate::simulate;
+pub use simulation::{Sim, SimTask, Simulation};
 
-/// Makes a crash happen again: gives the server the state and the call of a crash file. If the handler does not panic this time,
-/// returns its error, if it has one.
+/// Makes a crash happen again: gives the server the state, the call and the time of a crash file. If the handler does not panic
+/// again, returns its error, if it has one.
 ///
 /// A node writes crash files to the directory `crashes` of its [data](crate::config::Config::data), and its log names them.
 ///
@@ -45,8 +49,9 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     }
     let call = encoding::read(&file.call)?;
     let key = Key::new(Kind::of(G::NAME), file.key);
-    let calls: Arc<dyn Calls> = Arc::new(NoOthers);
-    let cx = Context::new(&key, file.version, calls, Waiting::new());
+    let now_ms = file.now_ms.unwrap_or_else(clock::now_ms);
+    let calls: Arc<dyn Calls> = Arc::new(NoOthers { now_ms });
+    let cx = Context::new(&key, file.version, now_ms, calls, Waiting::new());
     let mut state = match file.state {
         Some(state) => encoding::read_state(G::VERSION, &state)?,
         None => server.init(&cx).await?,

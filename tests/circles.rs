@@ -71,7 +71,11 @@ impl GenServer for Desk {
                     past_context,
                     here,
                 };
-                to.timeout(PATIENCE).call(pass).await?;
+                // The retries must not keep the circle closed.
+                to.timeout(PATIENCE)
+                    .retry_for(2 * PATIENCE)
+                    .call(pass)
+                    .await?;
                 here.reply(notes)
             }
             Call::Put(to) => to.reply(notes),

@@ -15,6 +15,7 @@ mod chat;
 mod circles;
 mod cluster;
 mod deploy;
+mod hall;
 mod handlers;
 mod large;
 mod life;
@@ -22,6 +23,7 @@ mod overload;
 mod recipes;
 mod servers;
 mod shop;
+mod simulated;
 mod upgrade;
 
 // The node program.

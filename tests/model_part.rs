@@ -25,7 +25,7 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::support::depth::at_depth;
 use checks::*;
-use server::Call::{Add, AddAndCast, AddAndSetTimer, Tell};
+use server::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
 
@@ -56,6 +56,11 @@ const TIMER: Cfg = Cfg {
     calls: &[AddAndSetTimer],
     ticks: 2,
     ..CALM
+};
+
+const TIMERS: Cfg = Cfg {
+    calls: &[AddAndSetTimers],
+    ..TIMER
 };
 
 const WATCHED: Cfg = Cfg {
@@ -195,6 +200,26 @@ fn a_timer_wakes_a_server_that_rests_or_was_killed() {
 }
 
 #[test]
+fn each_timer_of_a_server_and_each_round_changes_the_state_once() {
+    let kill = Cfg {
+        rests: 1,
+        kills: 1,
+        ..TIMERS
+    };
+    holds(kill, &[RINGS_TWICE, RINGS_AT_REST], 2_182);
+}
+
+#[test]
+fn the_round_after_a_failed_one_comes_also_after_a_crash() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ticks: 1,
+        ..TIMERS
+    };
+    holds(crash, &[RINGS_TWICE], 5_773);
+}
+
+#[test]
 fn a_watcher_hears_of_the_last_change_without_polling() {
     let two_changes = Cfg {
         calls: &[Add, Add],
@@ -268,6 +293,11 @@ mod defects {
     #[test]
     fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
         violates(ONCE, Defect::TimerKept, TIMER);
+    }
+
+    #[test]
+    fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
+        violates(RINGS, Defect::FailureEndsRounds, TIMERS);
     }
 
     #[test]

@@ -283,19 +283,21 @@ async fn a_payment_whose_node_is_lost_while_its_keeper_hangs_is_not_made_twice()
 fn the_guide_shows_the_recipes_as_they_are_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (recipe, page) in [
-        ("payments", "other_servers"),
-        ("rounds", "timers"),
-        ("database", "databases"),
+        ("recipes/payments", "other_servers"),
+        ("recipes/rounds", "timers"),
+        ("recipes/database", "databases"),
+        ("polls", "web"),
     ] {
         let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");
-        let code = read(&format!("examples/recipes/{recipe}.rs"));
+        let code = read(&format!("examples/{recipe}.rs"));
         let (_, code) = code
             .split_once("\n\n")
             .expect("a first line that says what it is");
+        let code = code.split("\n#[cfg(test)]").next().unwrap_or(code);
         let page = read(&format!("src/guide/{page}.md"));
         assert!(
             page.contains(code),
-            "copy examples/recipes/{recipe}.rs into the page"
+            "copy examples/{recipe}.rs into the page"
         );
     }
 }

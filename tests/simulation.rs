@@ -35,10 +35,11 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// lost just then, an outcome that is told as unknown and need not be, an outsider that counts votes, accepted views of several
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
-/// node, members with other settings, a leaving owner whose keepers lack its latest version, and a try that is later than any
-/// pause. The model checks find them, or the tests of the rule.
+/// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
+/// pause, and repeated timers. The model checks find them, or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 27] = [
+const UNSEEN: [Defect; 28] = [
+    Defect::FailureEndsRounds,
     Defect::NoEpochCheckOnPut,
     Defect::BlankDroppedEarly,
     Defect::OnlyDeadOwnersPushed,

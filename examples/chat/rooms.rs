@@ -43,7 +43,7 @@ pub(crate) enum Call {
         id: u64,
         name: String,
         text: String,
-        to: ReplyTo<()>,
+        to: ReplyTo<Result<(), String>>,
     },
     /// The lines after that number.
     After(u64, ReplyTo<Vec<Line>>),
@@ -72,10 +72,10 @@ impl GenServer for Room {
             }
         };
         if room.ids.contains(&id) {
-            return to.reply(&());
+            return to.reply(&Ok(()));
         }
         if text.is_empty() || text.chars().count() > TEXT_MAX || name.chars().count() > NAME_MAX {
-            return Err("a line has 1 to 500 characters, and a name up to 40".into());
+            return to.refuse("a line has 1 to 500 characters, and a name up to 40".into());
         }
         room.last += 1;
         let number = room.last;
@@ -90,7 +90,7 @@ impl GenServer for Room {
             .cast(line.name.clone().into())?;
         keep(&mut room.lines, line, LINES_MAX);
         keep(&mut room.ids, id, IDS_MAX);
-        to.reply(&())
+        to.reply(&Ok(()))
     }
 }
 

@@ -2,7 +2,7 @@
 //! them, and don't wait.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, SystemTime};
+use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
@@ -110,14 +110,14 @@ impl GenServer for Analytics {
 
     async fn handle_call(
         &self,
-        _: &Context<Self>,
+        cx: &Context<Self>,
         call: Talk<Hours>,
         hours: &mut Hours,
     ) -> Result<Answer, BoxError> {
         match call {
             Talk::Said(name) => {
                 if hours.len() < NAMES_MAX || hours.contains_key(&name) {
-                    let hour = now().as_secs() / 3_600 % 24;
+                    let hour = cx.now().duration_since(UNIX_EPOCH)?.as_secs() / 3_600 % 24;
                     *hours.entry(name).or_default().entry(hour).or_default() += 1;
                 }
                 Ok(Answer::NONE)
@@ -155,13 +155,13 @@ impl GenServer for Reporting {
 
     async fn handle_call(
         &self,
-        _: &Context<Self>,
+        cx: &Context<Self>,
         call: Talk<VecDeque<String>>,
         reports: &mut Reports,
     ) -> Result<Answer, BoxError> {
         match call {
             Talk::Said(name) => {
-                let now = now().as_secs();
+                let now = cx.now().duration_since(UNIX_EPOCH)?.as_secs();
                 reports.recent.retain(|(at, _)| at + SECONDS > now);
                 keep(&mut reports.recent, (now, name.clone()), RECENT_MAX);
                 let lines = reports.recent.iter().filter(|(_, other)| *other == name);
@@ -174,10 +174,4 @@ impl GenServer for Reporting {
             Talk::Show(to) => Ok(to.reply(&reports.anomalies)?.unchanged()),
         }
     }
-}
-
-/// The time since 1970.
-fn now() -> Duration {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    now.unwrap_or_default()
 }

@@ -114,10 +114,8 @@ async fn converse(
                     continue;
                 };
                 let Said { id, name, text } = serde_json::from_str(&text)?;
-                let said = room.call(|to| Call::Say { id, name, text, to }).await;
-                if let Err(error) = &said && !matches!(error, CallError::Failed(_)) {
-                    return Err(error.clone().into());
-                }
+                // A refused line is done, too: the browser must not send it again.
+                let _ = room.call(|to| Call::Say { id, name, text, to }).await?;
                 socket.send(serde_json::json!({ "done": id }).to_string().into()).await?;
             }
             changed = room.changed(&mut seen) => {

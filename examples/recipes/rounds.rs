@@ -1,5 +1,6 @@
 //! A server that asks for a price again and again, also when that fails.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ const EVERY: Duration = Duration::from_millis(50);
 
 pub struct Price;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Known {
     pub cents: Option<u64>,
     pub rounds: u64,
@@ -25,9 +26,10 @@ pub enum Call {
 }
 
 /// Stands for a request to a web service, which may fail or even panic.
-async fn fetch(round: u64) -> Result<u64, BoxError> {
-    match round % 3 {
-        0 => Ok(100 + round),
+async fn fetch() -> Result<u64, BoxError> {
+    static ASKED: AtomicU64 = AtomicU64::new(0);
+    match ASKED.fetch_add(1, Relaxed) % 3 {
+        0 => Ok(100),
         1 => Err("no connection".into()),
         _ => panic!("this is no price"),
     }
@@ -39,10 +41,7 @@ impl GenServer for Price {
     type Call = Call;
 
     async fn init(&self, _: &Context<Self>) -> Result<Known, BoxError> {
-        Ok(Known {
-            cents: None,
-            rounds: 0,
-        })
+        Ok(Known::default())
     }
 
     async fn handle_call(
@@ -53,18 +52,13 @@ impl GenServer for Price {
     ) -> Result<Answer, BoxError> {
         match call {
             Call::Follow(to) => {
-                cx.send_after(EVERY, Call::Round)?;
+                cx.timer("rounds").every(EVERY, Call::Round)?;
                 to.reply(&())
             }
             Call::Round => {
-                cx.send_after(EVERY, Call::Round)?;
+                let fetched = tokio::time::timeout(Duration::from_secs(5), fetch());
+                known.cents = Some(fetched.await??);
                 known.rounds += 1;
-                // No '?' here: an error would take back the next round. A panic ends only this task.
-                let fetched = tokio::spawn(fetch(known.rounds));
-                match tokio::time::timeout(Duration::from_secs(5), fetched).await {
-                    Ok(Ok(Ok(cents))) => known.cents = Some(cents),
-                    failed => eprintln!("no price this time: {failed:?}"),
-                }
                 Ok(Answer::NONE)
             }
             Call::Show(to) => to.reply(known),

@@ -10,24 +10,22 @@ use axum::extract::{Form, Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use futures_util::StreamExt;
 use serde::Deserialize;
-use statekeeper::{CallError, Node, Server, Version};
+use statekeeper::{CallError, Node, Server};
 
 use super::store::{Bought, Call, Item, STORE, Store};
 
 /// For how long the page of an item is shown again.
 const SHOWN: Duration = Duration::from_secs(2);
-/// For how long an order is tried whose outcome is unknown, and the pause between two tries.
+/// For how long an order is tried.
 const TRIED: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// What a frontend remembers. It can lose it at any time.
 #[derive(Default)]
 struct Cache {
-    /// All items. None if one may have changed.
+    /// All items, as of the last change that this frontend has heard of.
     all: Option<BTreeMap<u32, Item>>,
-    /// How often an item has changed. A list that was asked for before a change is not remembered after it.
-    changes: u64,
     /// Single items, and when they were asked for.
     shown: BTreeMap<u32, (Instant, Item)>,
 }
@@ -63,14 +61,11 @@ pub(crate) fn routes(node: Node) -> Router {
         .with_state(shop)
 }
 
-/// Forgets the list of items when one has changed.
+/// Keeps the list of items up to date.
 async fn follow(shop: Shop) {
-    let (store, mut seen) = (shop.store(), Version::default());
-    while store.changed(&mut seen).await.is_ok() {
-        shop.cache(|cache| {
-            cache.all = None;
-            cache.changes += 1;
-        });
+    let mut lists = shop.store().follow(Call::All);
+    while let Some(items) = lists.next().await {
+        shop.cache(|cache| cache.all = items.ok());
     }
 }
 
@@ -94,13 +89,12 @@ impl IntoResponse for Problem {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        match error {
-            CallError::NotHosted | CallError::Alone => Self(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "waiting for a backend".to_owned(),
-            ),
-            error => Self(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-        }
+        let reason = match error {
+            CallError::NotHosted | CallError::Alone => "waiting for a backend".to_owned(),
+            _ => error.to_string(),
+        };
+        let status = StatusCode::from_u16(error.http_status()).expect("it is a status");
+        Self(status, reason)
     }
 }
 
@@ -116,18 +110,9 @@ fn price(cents: u32) -> String {
 }
 
 async fn all(State(shop): State<Shop>) -> Result<Html<String>, Problem> {
-    let (known, changes) = shop.cache(|cache| (cache.all.clone(), cache.changes));
-    let items = match known {
+    let items = match shop.cache(|cache| cache.all.clone()) {
         Some(items) => items,
-        None => {
-            let items = shop.store().call(Call::All).await?;
-            shop.cache(|cache| {
-                if cache.changes == changes {
-                    cache.all = Some(items.clone());
-                }
-            });
-            items
-        }
+        None => shop.store().call(Call::All).await?,
     };
     let mut list = "<ul>".to_owned();
     for (id, Item { name, cents, left }) in items {
@@ -176,15 +161,8 @@ async fn buy(
     Path(item): Path<u32>,
     Form(Order { order }): Form<Order>,
 ) -> Result<Html<String>, Problem> {
-    let (store, begun) = (shop.store(), Instant::now());
-    let bought = loop {
-        // The store knows the order, so any error is worth another try.
-        match store.call(|to| Call::Buy { item, order, to }).await {
-            Ok(bought) => break bought,
-            Err(error) if begun.elapsed() > TRIED => return Err(error.into()),
-            Err(_) => tokio::time::sleep(PAUSE).await,
-        }
-    };
+    let store = shop.store().retry_for(TRIED);
+    let bought = store.call(|to| Call::Buy { item, order, to }).await?;
     shop.cache(|cache| cache.shown.remove(&item));
     match bought {
         Bought::Yes => Ok(Html(page(

@@ -32,17 +32,23 @@ pub(crate) struct Entry {
     pub(crate) title: String,
 }
 
+/// Why a list says no.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) enum Refusal {
+    BadTitle,
+    Full,
+    NoSuchEntry,
+}
+
 /// What a list can be asked.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Answers with the number of the new entry.
-    Add(Entry, ReplyTo<u64>),
+    Add(Entry, ReplyTo<Result<u64, Refusal>>),
     /// The entries of a day, or all, by date.
     Entries(Option<Date>, ReplyTo<Vec<(u64, Entry)>>),
-    /// Answers whether there is such an entry.
-    Change(u64, Entry, ReplyTo<bool>),
-    /// Answers whether there was such an entry.
-    Delete(u64, ReplyTo<bool>),
+    Change(u64, Entry, ReplyTo<Result<(), Refusal>>),
+    Delete(u64, ReplyTo<Result<(), Refusal>>),
 }
 
 impl GenServer for List {
@@ -61,15 +67,7 @@ impl GenServer for List {
         list: &mut Entries,
     ) -> Result<Answer, BoxError> {
         match call {
-            Call::Add(entry, to) => {
-                check(&entry)?;
-                if list.entries.len() >= ENTRIES_MAX {
-                    return Err("the list is full; delete something".into());
-                }
-                list.last += 1;
-                list.entries.insert(list.last, entry);
-                to.reply(&list.last)
-            }
+            Call::Add(entry, to) => to.reply_or_refuse(list.add(entry)),
             Call::Entries(date, to) => {
                 let wanted =
                     |(_, entry): &(&u64, &Entry)| date.is_none_or(|date| entry.date == date);
@@ -79,21 +77,33 @@ impl GenServer for List {
                 Ok(to.reply(&wanted)?.unchanged())
             }
             Call::Change(id, entry, to) => {
-                check(&entry)?;
-                let changed = list.entries.get_mut(&id).map(|old| *old = entry);
-                to.reply(&changed.is_some())
+                to.reply_or_refuse(list.remove(id).and(list.put(id, entry)))
             }
-            Call::Delete(id, to) => to.reply(&list.entries.remove(&id).is_some()),
+            Call::Delete(id, to) => to.reply_or_refuse(list.remove(id)),
         }
     }
 }
 
-fn check(entry: &Entry) -> Result<(), BoxError> {
-    if entry.title.trim().is_empty() {
-        return Err("an entry needs a title".into());
+/// A refusal takes back what these have changed.
+impl Entries {
+    fn add(&mut self, entry: Entry) -> Result<u64, Refusal> {
+        self.last += 1;
+        self.put(self.last, entry).map(|()| self.last)
     }
-    if entry.title.len() > TITLE_MAX {
-        return Err("the title is too long".into());
+
+    fn put(&mut self, id: u64, entry: Entry) -> Result<(), Refusal> {
+        if entry.title.trim().is_empty() || entry.title.len() > TITLE_MAX {
+            return Err(Refusal::BadTitle);
+        }
+        if self.entries.len() >= ENTRIES_MAX {
+            return Err(Refusal::Full);
+        }
+        self.entries.insert(id, entry);
+        Ok(())
     }
-    Ok(())
+
+    fn remove(&mut self, id: u64) -> Result<(), Refusal> {
+        let removed = self.entries.remove(&id);
+        removed.map(drop).ok_or(Refusal::NoSuchEntry)
+    }
 }

@@ -1,6 +1,7 @@
 //! The lists over HTTP: for programs, and a page for people.
 
 use std::fmt::Write;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Form, Query, State};
@@ -11,10 +12,10 @@ use jiff::civil::Date;
 use serde::Deserialize;
 use statekeeper::{CallError, Node, Server};
 
-use crate::list::{Call, Entry, List};
+use crate::list::{Call, Entry, List, Refusal};
 
-/// How often a new entry is tried in all, under one id, while its outcome is unknown.
-const TRIES: usize = 3;
+/// For how long a change is tried.
+const TRIED: Duration = Duration::from_secs(10);
 
 pub(crate) fn routes(node: Node) -> Router {
     Router::new()
@@ -57,18 +58,18 @@ impl IntoResponse for Problem {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        let status = match &error {
-            CallError::Failed(reason) => return Self(StatusCode::BAD_REQUEST, reason.clone()),
-            CallError::Key(_) => StatusCode::BAD_REQUEST,
-            CallError::Unknown { .. } | CallError::Lost => StatusCode::GATEWAY_TIMEOUT,
-            CallError::Crashed(_)
-            | CallError::Codec(_)
-            | CallError::Answer(_)
-            | CallError::Loop => StatusCode::INTERNAL_SERVER_ERROR,
-            // Nothing was changed, and it is worth another try: a node of the majority may answer already.
-            _ => StatusCode::SERVICE_UNAVAILABLE,
-        };
+        let status = StatusCode::from_u16(error.http_status()).expect("it is a status");
         Self(status, error.to_string())
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::BadTitle => Asked::bad("an entry needs a title, of 1,000 bytes at most"),
+            Refusal::Full => Asked::bad("the list is full; delete something"),
+            Refusal::NoSuchEntry => Self(StatusCode::NOT_FOUND, "there is no such entry".into()),
+        }
     }
 }
 
@@ -103,17 +104,8 @@ impl Asked {
 }
 
 async fn add(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
-    let (entry, list) = (
-        asked.entry()?,
-        asked.list(&node)?.with_id(rand::random::<u64>()),
-    );
-    for _ in 1..TRIES {
-        match list.call(|to| Call::Add(entry.clone(), to)).await {
-            Err(CallError::Unknown { .. } | CallError::Lost) => {}
-            added => return Ok(format!("{}\n", added?)),
-        }
-    }
-    let id = list.call(|to| Call::Add(entry, to)).await?;
+    let (entry, list) = (asked.entry()?, asked.list(&node)?.retry_for(TRIED));
+    let id = list.call(|to| Call::Add(entry, to)).await??;
     Ok(format!("{id}\n"))
 }
 
@@ -135,26 +127,15 @@ async fn entries(State(node): State<Node>, Query(asked): Query<Asked>) -> Result
 
 async fn change(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
     let (id, entry) = (asked.id()?, asked.entry()?);
-    let list = asked.list(&node)?;
-    found(
-        list.call(|to| Call::Change(id, entry, to)).await?,
-        "changed",
-    )
+    let list = asked.list(&node)?.retry_for(TRIED);
+    list.call(|to| Call::Change(id, entry, to)).await??;
+    Ok("changed\n".to_owned())
 }
 
 async fn delete(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
-    let (id, list) = (asked.id()?, asked.list(&node)?);
-    found(list.call(|to| Call::Delete(id, to)).await?, "deleted")
-}
-
-fn found(is_found: bool, done: &str) -> Result<String, Problem> {
-    match is_found {
-        true => Ok(format!("{done}\n")),
-        false => Err(Problem(
-            StatusCode::NOT_FOUND,
-            "there is no such entry".to_owned(),
-        )),
-    }
+    let (id, list) = (asked.id()?, asked.list(&node)?.retry_for(TRIED));
+    list.call(|to| Call::Delete(id, to)).await??;
+    Ok("deleted\n".to_owned())
 }
 
 /// What a person has filled in: a new entry, or the number of one that is done.

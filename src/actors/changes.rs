@@ -53,12 +53,7 @@ impl Changes {
         }
     }
 
-    /// Has all versions asked for again, so that whoever waits hears that the node has stopped.
-    pub(crate) fn wake_all(&self) {
-        lock(&self.0).values().for_each(|it| it.news.notify_one());
-    }
-
-    /// Forgets a server. Whoever waits for its changes hears that the node has stopped.
+    /// Forgets a server. Whoever waits for its changes hears that the node leaves.
     pub(super) fn end(&self, key: &Key) {
         lock(&self.0).remove(key);
     }

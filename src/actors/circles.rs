@@ -72,14 +72,14 @@ impl OpenCalls {
     }
 
     /// The calls that the handler of a server waits for.
-    pub(super) fn of(&self, server: &Key) -> Vec<OpenCall> {
+    pub(crate) fn of(&self, server: &Key) -> Vec<OpenCall> {
         let open = lock(&self.0);
         open.get(&server.hash()).cloned().unwrap_or_default()
     }
 }
 
 /// Waits for the answer to the call of a handler, and has the call refused if it is in a circle.
-pub(super) async fn answer<T>(
+pub(crate) async fn answer<T>(
     (calls, open): (Arc<dyn Calls>, &OpenCalls),
     call: HandlersCall,
     at: Key,
@@ -97,7 +97,7 @@ pub(super) async fn answer<T>(
 async fn watch(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Infallible {
     let mut pause = PAUSE;
     loop {
-        tokio::time::sleep(pause).await;
+        calls.sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
         let circle = circle(calls, call, at).await;
         let is_greatest = circle.iter().max() == Some(&(true, call.number));

@@ -13,7 +13,7 @@ use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::log::warn;
 use crate::protocol::PARTS;
-use crate::protocol::engine::{Answer, Located, Page, Request};
+use crate::protocol::engine::{Answer, Located, Page, Request, Selection};
 use crate::protocol::members::Status;
 use crate::protocol::part::requests;
 use crate::protocol::types::{Key, KeyRef, Kind};
@@ -36,6 +36,12 @@ pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
 }
 
 impl Shared {
+    /// Takes no more calls of clients, and ends their waits for changes.
+    pub(crate) fn begin_leave(&self) {
+        self.leaving.store(true, Ordering::Release);
+        self.leaves.send_replace(true);
+    }
+
     /// The part of that number, if this node serves.
     fn part_that_serves(&self, part: usize) -> Result<&PartHandle, CallError> {
         if self.leaving.load(Ordering::Acquire) {
@@ -53,10 +59,19 @@ impl Shared {
         self.found(part, part.locate(key)).await
     }
 
-    /// The keys of a server type in one part whose hashes are `from` or greater, a range of them.
-    pub(crate) async fn keys(&self, part: usize, kind: Kind, from: u64) -> Result<Page, CallError> {
+    /// The selected keys of a server type in one part whose hashes are `from` or greater, a range of them.
+    pub(crate) async fn keys(
+        &self,
+        part: usize,
+        kind: Kind,
+        from: u64,
+        selection: Selection,
+    ) -> Result<Page, CallError> {
+        let turn = timeout(self.config.call_timeout, self.censuses.acquire()).await;
+        let _turn = turn.map_err(|_| CallError::Overloaded)?;
         let part = self.part_that_serves(part)?;
-        self.found(part, part.keys(kind, from)).await
+        self.found(part, part.keys(kind, from, Box::new(selection)))
+            .await
     }
 
     /// Waits for what a part was asked to find.
@@ -132,7 +147,14 @@ impl NodeCalls {
 pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
 
 impl Calls for NodeCalls {
+    fn has_left(&self) -> bool {
+        self.shared.leaving.load(Ordering::Acquire)
+    }
+
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
+        if self.has_left() {
+            return Err(CallError::Leaving);
+        }
         let key = key.to_key();
         let begin = |followed| {
             let task = follow(Arc::downgrade(&self.shared), key.clone(), followed);
@@ -218,6 +240,10 @@ impl WeakNodeCalls {
 }
 
 impl Calls for WeakNodeCalls {
+    fn has_left(&self) -> bool {
+        self.upgrade().ok().is_none_or(|calls| calls.has_left())
+    }
+
     fn backed_up(
         &self,
         key: KeyRef<'_>,
@@ -244,16 +270,29 @@ impl Calls for WeakNodeCalls {
     }
 }
 
-/// Asks for the version of a server again and again, until nobody wants to know it, or the node has stopped.
+/// Follows the version of a server until nobody wants to know it, or the node begins to leave.
 async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
+    let Some(mut leaves) = shared.upgrade().map(|node| node.leaves.subscribe()) else {
+        return;
+    };
+    tokio::select! {
+        biased;
+        _ = leaves.wait_for(|leaves| *leaves) => {}
+        () = ask_again_and_again(&shared, &key, followed) => return,
+    }
+    if let Some(node) = shared.upgrade() {
+        node.changes.end(&key);
+    }
+}
+
+async fn ask_again_and_again(shared: &Weak<Shared>, key: &Key, followed: Followed) {
     while let Some(node) = shared.upgrade() {
         let mut view = node.info.subscribe();
-        let pause = match version(&node, &key).await {
+        let pause = match version(&node, key).await {
             Ok(version) => {
                 followed.set(version);
                 ASKED_AGAIN
             }
-            Err(CallError::Leaving) => return node.changes.end(&key),
             Err(_) => PAUSE,
         };
         drop(node);
@@ -263,7 +302,7 @@ async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
         }
         if shared
             .upgrade()
-            .is_none_or(|node| node.changes.is_over(&key))
+            .is_none_or(|node| node.changes.is_over(key))
         {
             return;
         }

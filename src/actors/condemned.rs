@@ -25,10 +25,9 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
             Some(name) => format!("the call '{name}'"),
             None => "this call".to_owned(),
         },
-        Some(Operation::Timer(_)) => "the call of its timer".to_owned(),
-        Some(Operation::Delete | Operation::Whom | Operation::Version) | None => {
-            "this request".to_owned()
-        }
+        Some(Operation::Timer) => "the call of its timer".to_owned(),
+        Some(Operation::Delete | Operation::Timers | Operation::Whom | Operation::Version)
+        | None => "this request".to_owned(),
     };
     let reason =
         format!("each of these processes ended while it had {call}; no other node gets it");
@@ -95,7 +94,7 @@ mod tests {
         assert_eq!(long, "the call 'AVariantWhoseNameIsLongerThanOthers'");
         let add = call::request(None, &[], &Add(5)).expect("it is written");
         assert_eq!(reason(add), "this call");
-        assert_eq!(reason(requests::timer(5)), "the call of its timer");
+        assert_eq!(reason(requests::timer(5, 0)), "the call of its timer");
         assert_eq!(reason(call::delete()), "this request");
     }
 }

@@ -40,7 +40,7 @@ enum Contained {
 }
 
 /// Runs a future, and turns its panic into a report with the place in the source. `of`: the hash of the server whose handler it is.
-pub(super) async fn contained<T>(
+pub(crate) async fn contained<T>(
     of: Option<u64>,
     future: Pin<&mut impl Future<Output = T>>,
 ) -> Result<T, String> {

@@ -192,9 +192,19 @@ impl Driver {
                 let token = self.ports.add(Some(key.clone()), port);
                 self.step(Input::Locate { token, key });
             }
-            ToPart::List { port, kind, from } => {
+            ToPart::List {
+                port,
+                kind,
+                from,
+                selection,
+            } => {
                 let token = self.ports.add(None, port);
-                self.step(Input::List { token, kind, from });
+                self.step(Input::List {
+                    token,
+                    kind,
+                    from,
+                    selection,
+                });
             }
             ToPart::Ran { server, ran } => self.ran(&server, ran, None),
             ToPart::Served {

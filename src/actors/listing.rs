@@ -82,7 +82,7 @@ mod tests {
                 payload: Blob::EMPTY,
                 again: false,
                 once: false,
-                span: 0,
+                ..Request::default()
             };
             let key = Key::new(Kind(1), name.as_str());
             let hint = None;

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::{Ran, Request};
+use crate::protocol::engine::{Ran, Request, Selection};
 use crate::protocol::members::Failure;
 use crate::protocol::part::Cast;
 use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
@@ -33,7 +33,12 @@ pub(crate) enum ToPart {
         queued: Queued,
     },
     /// A client lists the keys of a kind whose hashes are `from` or greater.
-    List { port: Port, kind: Kind, from: u64 },
+    List {
+        port: Port,
+        kind: Kind,
+        from: u64,
+        selection: Box<Selection>,
+    },
     /// A server has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
     /// A server has answered a call in its queue before its turn.

@@ -3,7 +3,7 @@
 //!
 //! The way of a call, down to the keeper of its server and back:
 //!
-//! 1. `gen_server.rs` encodes the call. [`client`] finds the part that its key belongs to.
+//! 1. `gen_server/handle.rs` encodes the call. [`client`] finds the part that its key belongs to.
 //! 2. [`part`] admits the call, and finds the server if it lives here.
 //! 3. [`server_slot`] runs the handler in the client's task: [`server`] decodes the call, changes the state, and encodes it.
 //! 4. [`inbox`] takes the outcome to the part, and wakes the part's actor: [`runner`], which runs the driver.
@@ -23,7 +23,7 @@ mod batch;
 pub(crate) mod calls;
 mod casts;
 mod changes;
-mod circles;
+pub(crate) mod circles;
 pub(crate) mod client;
 mod condemned;
 pub(crate) mod contain;

@@ -16,7 +16,7 @@ use tokio::task;
 
 use crate::call::Calls;
 use crate::log::throttle::Throttle;
-use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request};
+use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request, Selection};
 use crate::protocol::part::requests;
 use crate::protocol::types::{KeyRef, Kind, NodeName};
 
@@ -157,13 +157,19 @@ impl PartHandle {
         &self,
         kind: Kind,
         from: u64,
+        selection: Box<Selection>,
     ) -> Result<Wait<Result<Page, Answer>>, Refused> {
         if !self.load.admits(REQUEST_BYTES) {
             return Err(Refused::Overloaded);
         }
         let (port, wait) = Wait::begin(&self.load);
         let port = Port::List(port);
-        self.tell(ToPart::List { port, kind, from })?;
+        self.tell(ToPart::List {
+            port,
+            kind,
+            from,
+            selection,
+        })?;
         Ok(wait)
     }
 

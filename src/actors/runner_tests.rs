@@ -194,7 +194,7 @@ fn request() -> Request {
         payload: Default::default(),
         again: false,
         once: false,
-        span: 0,
+        ..Request::default()
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use futures_util::FutureExt;
 use serde::Serialize;
 
-use crate::call::{self, CallFailure, Calls, Operation, REASON_MAX, Version, Waiting};
+use crate::call::{self, CallFailure, Calls, ListedTimer, Operation, REASON_MAX, Version, Waiting};
 use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
@@ -20,8 +20,7 @@ use crate::gen_server::{Answer, BoxError, Context, GenServer};
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, NewTimer, Retry};
-use crate::protocol::snapshot::Timer;
+use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry, TimerChange};
 use crate::protocol::types::Epoch;
 
 use super::condemned;
@@ -65,21 +64,29 @@ struct State<S> {
     written: Option<Box<Blob>>,
 }
 
+/// A call, as its handler gets it.
+struct Call<'a> {
+    encoded: &'a [u8],
+    /// The servers that wait for the answer.
+    waiting: Waiting,
+    now_ms: u64,
+}
+
 /// A request that was handled.
 struct Done {
     reply: Blob,
     change: Change,
-    timer: NewTimer,
+    timers: Vec<TimerChange>,
     casts: Vec<Cast>,
 }
 
 impl Done {
-    /// The outcome of a request that no handler gets.
-    fn without_handler(reply: Blob, change: Change) -> Self {
+    /// An outcome without casts, which leaves the timers as they are.
+    fn plain(reply: Blob, change: Change) -> Self {
         Self {
             reply,
             change,
-            timer: NewTimer::Same,
+            timers: Vec::new(),
             casts: Vec::new(),
         }
     }
@@ -90,11 +97,11 @@ pub(crate) struct Served {
     /// The outcome.
     pub(crate) ran: Ran,
     /// The version of the backup now, as the part will count it.
-    pub(super) ver: u64,
+    pub(crate) ver: u64,
     /// The condition of the server now.
     pub(crate) health: Health,
     /// Calls that leave when all keepers have this version.
-    pub(super) casts: Vec<Cast>,
+    pub(crate) casts: Vec<Cast>,
 }
 
 /// The condition of a server after a request.
@@ -227,27 +234,34 @@ impl<G: GenServer> AwakeServer<G> {
         if let Some(retry) = live.backup.of_retry(request) {
             return (of_retry(retry), Vec::new());
         }
-        let mut timer = None;
+        let now_ms = || this_node.calls.now_ms();
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
-                let handled = live.handle(&self.hosting, instance, this_node, waiting, call);
-                handled.await
+                let call = Call {
+                    encoded: call,
+                    waiting,
+                    now_ms: made_ms(request).unwrap_or_else(now_ms),
+                };
+                live.handle(&self.hosting, instance, this_node, call).await
             }
             Some(Operation::Delete) => live.delete(),
+            Some(Operation::Timers) => live.timers(),
             Some(Operation::Whom) => live.whom(),
             Some(Operation::Version) => live.version(instance.gen_),
-            Some(Operation::Timer(now)) => match live.backup.due_timer(now) {
-                Some(due) => {
-                    let call = &timer.insert(due).call;
-                    let nobody = Waiting::new();
-                    let handled = live.handle(&self.hosting, instance, this_node, nobody, call);
-                    handled.await
+            Some(Operation::Timer) => match live.backup.due_timer(request) {
+                Some(timer) => {
+                    let call = Call {
+                        encoded: &timer.call.clone(),
+                        waiting: Waiting::new(),
+                        now_ms: timer.time(),
+                    };
+                    live.handle(&self.hosting, instance, this_node, call).await
                 }
-                None => Ok(Done::without_handler(Answer::NONE.outcome, Change::None)),
+                None => Ok(Done::plain(Answer::NONE.outcome, Change::None)),
             },
             None => Err(match request.condemned() {
                 Some((nodes, asked)) => {
-                    live.backup.skip_timer(asked);
+                    live.backup.skip_timer(request);
                     let crash = condemned::report(&this_node.name, G::NAME, name, (nodes, asked));
                     CallFailure::Crashed(crash)
                 }
@@ -255,16 +269,22 @@ impl<G: GenServer> AwakeServer<G> {
             }),
         };
         let written = done.and_then(|done| {
-            let data =
-                live.backup
-                    .write(request, &done.reply, done.change, done.timer, clock::now_ms);
+            let data = live
+                .backup
+                .write(request, &done.reply, done.change, done.timers, now_ms);
             let data = data.map_err(|reason| state_failed(name, &reason))?;
             Ok((done.reply, data, done.casts))
         });
-        let (reply, data, casts) = written.unwrap_or_else(|failure| {
-            let (reply, data) = live.failed(request, &failure, timer);
+        let (reply, data, mut casts) = written.unwrap_or_else(|failure| {
+            let (reply, data) = live.failed(request, &failure, now_ms);
             (reply, data, Vec::new())
         });
+        if data.is_some()
+            && let Some(request) = live.backup.next_ring(request)
+        {
+            let key = instance.key.clone();
+            casts.push(Cast { key, request });
+        }
         (Ran::Done { reply, data }, casts)
     }
 
@@ -300,6 +320,7 @@ impl<G: GenServer> AwakeServer<G> {
             reason: reason.to_owned(),
             state,
             call,
+            now_ms: made_ms(request),
         };
         let dir = dir.clone();
         tokio::task::spawn_blocking(move || match file.write(&dir, clock::now_ms()) {
@@ -336,7 +357,8 @@ impl<G: GenServer> AwakeServer<G> {
                     Some(_) => Health::Crashed,
                     None => Health::Unfit,
                 };
-                let data = backup.fail(request, &reply, Failure::Crash, clock::now_ms);
+                let data =
+                    backup.fail(request, &reply, Failure::Crash, || this_node.calls.now_ms());
                 (data, health)
             }
         };
@@ -344,30 +366,30 @@ impl<G: GenServer> AwakeServer<G> {
     }
 
     /// See [`Backup::last_words`].
-    pub(crate) fn last_words(&self) -> Option<LastWords> {
+    pub(crate) fn last_words(&self, this_node: &ThisNode) -> Option<LastWords> {
         match &self.content {
-            Content::Live(live) => live.backup.last_words(clock::now_ms),
+            Content::Live(live) => live.backup.last_words(|| this_node.calls.now_ms()),
             Content::Encoded(..) => None,
         }
     }
 }
 
 impl<S: Serialize + Send + 'static> Live<S> {
-    /// Remembers that a request failed. `timer` is the one that asked for it.
+    /// Remembers that a request failed.
     fn failed(
         &mut self,
         request: &Request,
         failure: &CallFailure,
-        timer: Option<Box<Timer<Blob>>>,
+        now_ms: impl Fn() -> u64,
     ) -> (Blob, Option<Blob>) {
         // The handler may have changed the state before it failed. The next call reads the backup.
         discard(self.state.take());
         let reply = call::failed(failure);
         let failure = match failure {
-            CallFailure::Passing(_) => Failure::Passing(timer),
+            CallFailure::Passing(_) => Failure::Passing,
             _ => Failure::Final,
         };
-        let data = self.backup.fail(request, &reply, failure, clock::now_ms);
+        let data = self.backup.fail(request, &reply, failure, now_ms);
         (reply, data)
     }
 
@@ -377,8 +399,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         hosting: &Hosting<G>,
         instance: &Instance,
         this_node: &ThisNode,
-        waiting: Waiting,
-        call: &[u8],
+        Call {
+            encoded,
+            waiting,
+            now_ms,
+        }: Call<'_>,
     ) -> Result<Done, CallFailure> {
         let Self {
             backup,
@@ -387,11 +412,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         } = self;
         let name = instance.key.name();
         let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
-        let call = encoding::read(call).map_err(unread)?;
+        let call = encoding::read(encoded).map_err(unread)?;
         let next = next_version(backup, instance.gen_);
         let others = calls.take();
         let others = others.unwrap_or_else(|| Arc::clone(&this_node.calls));
-        let mut cx = Context::new(&instance.key, next, others, waiting);
+        let mut cx = Context::new(&instance.key, next, now_ms, others, waiting);
         let State { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
@@ -412,8 +437,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
             is_unchanged,
         } = handled.map_err(failed(&cx))?;
         let casts = cx.end();
-        let timer = cx.timer();
+        let timers = cx.take_timers();
         *calls = cx.take_calls();
+        if call::is_refusal(&reply) {
+            // The handler may have changed the state before it refused. The next call reads the backup.
+            discard(state.take());
+            return Ok(Done::plain(reply, Change::None));
+        }
         if cx.deletes() {
             discard(state.take());
             let change = match backup.state() {
@@ -423,7 +453,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Ok(Done {
                 reply,
                 change,
-                timer: NewTimer::Same,
+                timers: Vec::new(),
                 casts,
             });
         }
@@ -432,7 +462,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Ok(Done {
                 reply,
                 change: Change::None,
-                timer,
+                timers,
                 casts,
             });
         }
@@ -456,7 +486,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Ok(Done {
             reply,
             change,
-            timer,
+            timers,
             casts,
         })
     }
@@ -464,7 +494,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// No handler runs, so it waits for nobody.
     fn whom(&self) -> Result<Done, CallFailure> {
         let reply = call::answered(&(false, [(); 0])).map_err(CallFailure::Codec)?;
-        Ok(Done::without_handler(reply, Change::None))
+        Ok(Done::plain(reply, Change::None))
+    }
+
+    /// Answers with the timers.
+    fn timers(&self) -> Result<Done, CallFailure> {
+        let timers: Vec<_> = self.backup.timers().iter().map(ListedTimer::of).collect();
+        let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, Change::None))
     }
 
     /// Answers with the version.
@@ -474,7 +511,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             number: self.backup.ver(),
         };
         let reply = call::answered(&version).map_err(CallFailure::Codec)?;
-        Ok(Done::without_handler(reply, Change::None))
+        Ok(Done::plain(reply, Change::None))
     }
 
     /// Deletes the state. It is not decoded, so that a broken one can be deleted as well.
@@ -486,7 +523,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             false => Change::None,
         };
         let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
-        Ok(Done::without_handler(reply, change))
+        Ok(Done::plain(reply, change))
     }
 }
 
@@ -502,6 +539,11 @@ fn of_retry(retry: Retry) -> Ran {
         Retry::Unknown => return Ran::Unknown,
     };
     Ran::Done { reply, data: None }
+}
+
+/// When the client made the call. Nodes of 0.2.2 and before do not say.
+fn made_ms(request: &Request) -> Option<u64> {
+    (request.made_ms > 0).then_some(request.made_ms)
 }
 
 /// The version after a request that changes the state.

@@ -359,7 +359,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
 
     fn last_words(&self) -> Result<Option<LastWords>, Busy> {
         let server = self.turns.take_idle().ok_or(Busy)?;
-        let words = server.last_words();
+        let words = server.last_words(&self.part.this_node);
         // Only the driver queues calls, and it is busy here. A client that came meanwhile has gone to the driver.
         self.turns.release(server);
         Ok(words)

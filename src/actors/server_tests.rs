@@ -14,7 +14,7 @@ use crate::protocol::blob::Raw;
 use crate::protocol::part::requests;
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::ring::Ring;
-use crate::protocol::snapshot::{self, Content, SnapshotRef};
+use crate::protocol::snapshot::{self, Content, SnapshotRef, Timer};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName, RequestId};
 use crate::sync::{Mutex, lock};
 
@@ -136,12 +136,13 @@ async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_se
         let now = clock::now_ms();
         let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
-        let (due, after, call) = (now - age, 0, Raw(&call));
+        let (due, after) = (now - age, 0);
         let content = Content::Timed(Timer::new(due, after, call), Raw(&state));
         let ring = &Ring::default();
         let backup = SnapshotRef {
             content,
             ring,
+            named: &[],
             later: &Default::default(),
         }
         .encode()
@@ -151,7 +152,7 @@ async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_se
         let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(Arc::default());
         let served = server
-            .serve(&instance, &this_node, &requests::timer(now))
+            .serve(&instance, &this_node, &requests::timer(now, now))
             .await;
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
@@ -178,4 +179,33 @@ fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
         error(Retry::Failed),
         Some(crate::CallError::Failed(_))
     ));
+}
+
+#[tokio::test]
+async fn timers_of_one_moment_ring_each_other_and_wait_for_no_tick() {
+    let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
+    let state = encoding::write_state(0, &0_usize).expect("it is written");
+    let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| Timer {
+        name: name.into(),
+        ..Timer::new(due, 0, call.clone())
+    });
+    let backup = SnapshotRef {
+        content: Content::State(Raw(&state)),
+        ring: &Ring::default(),
+        named: &timers.each_ref(),
+        later: &Default::default(),
+    };
+    let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
+    let mut server = AwakeServer::new(hosting, backup.encode().expect("it is written"), 0);
+    let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let this_node = this_node(Arc::default());
+    let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
+    while let Some(request) = next {
+        let mut served = server.serve(&instance, &this_node, &request).await;
+        let again = server.serve(&instance, &this_node, &request).await;
+        assert!(again.casts.is_empty(), "the home has rung it, too");
+        versions.push(again.ver);
+        next = served.casts.pop().map(|cast| cast.request);
+    }
+    assert_eq!(versions, [1, 2, 3]);
 }

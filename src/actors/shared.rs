@@ -16,6 +16,7 @@ use crate::log::warn;
 use crate::net::{Net, Ties};
 use crate::protocol::PARTS;
 use crate::protocol::defect::Planted;
+use crate::protocol::engine::CENSUSES_MAX;
 use crate::protocol::members::Msg;
 use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -50,8 +51,12 @@ pub(crate) struct Shared {
     pub(crate) refuses: AtomicBool,
     /// Whether the node is leaving, and takes no new requests. It is never reset.
     pub(crate) leaving: AtomicBool,
+    /// The same, for tasks that wait for it.
+    pub(super) leaves: watch::Sender<bool>,
     /// The reason of the first internal failure. It stops the node.
     pub(crate) failure: watch::Sender<Option<String>>,
+    /// Clients take turns to list keys, since a part refuses more than a few lists. Half of these are left for clients that gave up.
+    pub(super) censuses: tokio::sync::Semaphore,
     /// Held while the servers of this node are listed. Only one list is made at a time, since a list copies all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
     pub(crate) changes: Changes,
@@ -102,8 +107,10 @@ impl Shared {
             info: watch::Sender::new(info),
             refuses: AtomicBool::new(true),
             leaving: AtomicBool::new(false),
+            leaves: watch::Sender::new(false),
             failure: watch::Sender::new(None),
             listing: tokio::sync::Mutex::new(()),
+            censuses: tokio::sync::Semaphore::new(CENSUSES_MAX / 2),
             changes: Changes::default(),
             net: OnceLock::new(),
             guardian: OnceLock::new(),

@@ -16,6 +16,10 @@ const ANSWERED: u8 = 0;
 /// The reason follows.
 const FAILED: u8 = 1;
 
+/// The beginning of a refusal: the answer follows. These bytes are the failure `Failed("refused")`. So a server that has forgotten the
+/// answer, and a node of 0.2.2, both say that the call was not carried out.
+const REFUSED: &[u8] = b"\x01\x01\x07refused";
+
 /// The most characters of the reason why a handler failed or crashed, since clients can cause long ones.
 pub(crate) const REASON_MAX: usize = 1024;
 
@@ -123,6 +127,19 @@ pub(crate) fn answered(answer: &impl Serialize) -> Result<Blob, String> {
     })
 }
 
+/// Writes the outcome of a call that was refused with this answer.
+pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, String> {
+    encoding::collect(|to| {
+        to.extend(REFUSED);
+        encoding::append(answer, to)
+    })
+}
+
+/// Whether [`refused`] has written the outcome.
+pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
+    outcome.len() > REFUSED.len() && outcome.starts_with(REFUSED)
+}
+
 /// Writes the outcome of a call that failed.
 pub(crate) fn failed(failure: &CallFailure) -> Blob {
     let mut bytes = vec![FAILED];
@@ -142,6 +159,7 @@ pub(crate) fn failure(outcome: &[u8]) -> Option<CallFailure> {
 pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
     match outcome.split_first() {
         Some((&ANSWERED, answer)) => Ok(answer),
+        Some(_) if is_refusal(outcome) => Ok(&outcome[REFUSED.len()..]),
         Some((&FAILED, reason)) => match growing::read(reason) {
             Ok(failure) => Err(error_of(failure)),
             Err(_) => Err(CallError::Answer("another release wrote it".to_owned())),
@@ -179,6 +197,15 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_is_an_answer_for_who_knows_it_and_a_failure_for_all_others() {
+        let refusal = refused(&5).expect("it is written");
+        assert_eq!(read_outcome(&refusal).map(encoding::read), Ok(Ok(5)));
+        let plain = CallFailure::Failed("refused".to_owned());
+        assert!(read_outcome(&failed(&plain)).is_err());
+        assert_eq!(failure(&refusal), Some(plain));
+    }
+
+    #[test]
     fn what_passes_by_itself_reaches_the_client_as_it_was() {
         let names = vec![NodeName::new("a@h")];
         for error in [
@@ -195,6 +222,7 @@ mod tests {
             CallError::NotHosted,
         ] {
             let failure = failed(&CallFailure::of_handler(&error, None));
+            assert!(error.is_temporary() && error.http_status() > 500);
             assert_eq!(read_outcome(&failure), Err(error));
         }
     }

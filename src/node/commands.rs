@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use crate::actors::listing::Local;
+use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::Whereis;
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
@@ -10,7 +11,7 @@ use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
 use super::Node;
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 11] = [
+const COMMANDS: [(&str, &str); 12] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -28,6 +29,10 @@ const COMMANDS: [(&str, &str); 11] = [
     (
         "whereis TYPE KEY",
         "tells the nodes of a server and its keepers",
+    ),
+    (
+        "timers TYPE KEY",
+        "lists the timers of a server, the next one first",
     ),
     ("delete TYPE KEY", "deletes a server with its state"),
     (
@@ -101,10 +106,20 @@ impl Node {
                     None => Err(failed("there is no such server")),
                 }
             }
+            ["timers", server, key] => {
+                Key::check(key).map_err(failed)?;
+                let key = KeyRef::new(self.kind(server)?, key);
+                if self.locate(key).await.map_err(failed)?.is_none() {
+                    return Err(failed("there is no such server"));
+                }
+                let timers: Vec<ListedTimer> =
+                    self.ask(key, call::timers()).await.map_err(failed)?;
+                Ok(timers.into_iter().map(|it| it.info().to_string()).collect())
+            }
             ["delete", server, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(server)?, key);
-                match self.delete_server(key).await.map_err(failed)? {
+                match self.ask(key, call::delete()).await.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
                     false => Err(failed("there is no such server")),
                 }

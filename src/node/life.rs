@@ -94,7 +94,7 @@ impl Life {
         let (top, asked, gone) = (root.clone(), Arc::clone(&leave), Arc::clone(&for_good));
         tokio::spawn(async move {
             let (why, for_good) = run(&shared, &asked, &gone, root_ended).await;
-            shared.leaving.store(true, Ordering::Release);
+            shared.begin_leave();
             let departing = depart(Arc::clone(&shared), why.clone(), for_good);
             let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
@@ -191,7 +191,7 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !has_members && shared.refuses.load(Ordering::Acquire) {
         return Ok(()); // the start has failed
     }
-    shared.leaving.store(true, Ordering::Release);
+    shared.begin_leave();
     // Without a majority, nobody can agree to the leave or acknowledge the waiting calls. If the others are only slow, as on a
     // busy machine, they answer within the time after which they would count as lost.
     let mut info = shared.info.subscribe();
@@ -246,7 +246,6 @@ async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
 async fn end_actors(shared: Arc<Shared>, root: ActorCell) {
     end_tree(&root, END_MAX / 2).await;
     shared.parts.iter().for_each(|part| part.close());
-    shared.changes.wake_all();
     contain::all_dropped().await;
 }
 

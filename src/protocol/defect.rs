@@ -95,6 +95,8 @@ defects! {
     CastBeforeBackup,
     /// The backup that has the changes of a timer's call still has the timer.
     TimerKept,
+    /// A repeated timer ends when the handler of a round fails.
+    FailureEndsRounds,
     /// A server goes to rest although a node waits for its next change.
     WatchedRests,
     /// A request follows a hint to a node that is no active member any more.
@@ -250,7 +252,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 70);
+        assert_eq!(Defect::ALL.len(), 71);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -49,6 +49,7 @@ mod parked;
 mod patch;
 mod rest;
 mod routing;
+mod selection;
 mod server;
 mod slots;
 mod store;
@@ -59,12 +60,14 @@ mod timers;
 mod wanted;
 
 pub use books::Origin;
+pub(crate) use census::CENSUSES_MAX;
 pub use effect::{Effect, Effects, Progress};
 pub use intake::key_max;
 pub use machine::Engine;
 pub use messages::{
-    Answer, Copied, Input, Located, Msg, Page, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
+    Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
+pub use selection::{Page, Selection};
 pub use slots::PREFETCHED;
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;

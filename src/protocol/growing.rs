@@ -52,11 +52,21 @@ pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
 }
 
 /// Takes what [`with_length`] has written off the beginning of `bytes`. None if it is cut off.
+#[inline]
 pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut reader = Reader::new(bytes);
     let own = reader.with_length().ok()?;
     *bytes = reader.rest();
     Some(own)
+}
+
+/// Takes a number off the beginning of `bytes`. None if it is cut off.
+#[inline]
+pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
+    let mut reader = Reader::new(bytes);
+    let number = reader.number().ok()?;
+    *bytes = reader.rest();
+    Some(number)
 }
 
 /// Whether a new field can be left out.

@@ -47,7 +47,8 @@
 //! - **Hints** (`part/hints.rs`). A node forwards a request without a claim to the member that owned the key a moment ago. A hint
 //!   may be wrong in any way: the receiver follows no hint of its own, but asks the home.
 //! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is.
-//! - **Census** (`engine/census.rs`). All members together list the keys of a range, each those whose home it is, within one view.
+//! - **Census** (`engine/census.rs`). All members together list or count the keys of a range, each those whose home it is,
+//!   within one view.
 //!
 //! # Views
 //!
@@ -158,6 +159,8 @@
 //!   node has a lease. It is dropped if the server moves first, or if too much waits.
 //! - **Timers** (`engine/timers.rs`). A server can want a call later. The time is in its backup, and the home of its key sees to it
 //!   until a backup records that the timer has rung.
+//! - **Schedule** (`part/schedule.rs`). A server's timers ring one after the other, and none holds up the others. A repeated one gets
+//!   its next round also if its handler fails.
 //! - **Ringing** (`part/ringer.rs`). The call of a timer is a cast, or a suspect if a lost node may have died with it.
 //! - **Watchers** (`part/watchers.rs`). A node that has asked for the version of a server is told once of its next change.
 //!   Meanwhile the server does not go to rest.

@@ -34,6 +34,7 @@ mod pace;
 mod receipt;
 pub mod requests;
 mod ringer;
+mod schedule;
 mod settings;
 mod stateless;
 #[cfg(test)]
@@ -53,11 +54,12 @@ use ringer::Ringer;
 use stateless::Stateless;
 use watchers::Watchers;
 
-pub use backup::{Backup, Change, Failure, LastWords, NewTimer, Retry};
+pub use backup::{Backup, Change, Failure, LastWords, Retry};
 pub use effect::{Cast, Deadline, Effect};
 pub use exchange::{Links, OpenLinks};
 pub use frame::{Arrived, Copies, FRAME_BYTES, FrameWriter, Head, Read, Taken};
 pub use input::{Input, Leased};
+pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
 pub use watchers::ASKED_AGAIN_MS;
 
@@ -110,9 +112,20 @@ impl Part {
                 is_inside,
             } => self.call(token, key, request, is_inside),
             Input::Locate { token, key } => self.step(leased, engine::Input::Locate { token, key }),
-            Input::List { token, kind, from } => {
-                self.step(leased, engine::Input::List { token, kind, from })
-            }
+            Input::List {
+                token,
+                kind,
+                from,
+                selection,
+            } => self.step(
+                leased,
+                engine::Input::List {
+                    token,
+                    kind,
+                    from,
+                    selection,
+                },
+            ),
             Input::Cancel { token, key } => self.step(leased, engine::Input::Cancel { key, token }),
 
             Input::Ran {

@@ -45,6 +45,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::blob::{Blob, Raw};
 use super::defect::{Defect, Planted};
+use super::growing;
 use super::types::RequestId;
 
 use issuer::SPAN_MAX;
@@ -121,6 +122,19 @@ const _: () = assert!(SPAN_MAX < FORWARDED);
 /// would have to be moved into place with each write. What later releases remember is a field of the snapshot.
 #[derive(Deserialize)]
 struct Written(Blob, Option<Box<Past>>);
+
+/// Takes an encoded [`Ring`] off the beginning of `bytes`, without a copy. None if it is cut off.
+#[inline]
+pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
+    growing::next(bytes)?;
+    let has_past = growing::number(bytes)? > 0;
+    if has_past {
+        let of_nodes = usize::try_from(growing::number(bytes)?).ok()?;
+        *bytes = bytes.get(of_nodes.checked_mul(size_of::<RequestId>())?..)?;
+        old_ids::skip(bytes)?;
+    }
+    Some(())
+}
 
 impl Serialize for Ring {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

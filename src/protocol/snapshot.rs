@@ -1,12 +1,13 @@
-//! What the keepers store of a server: its state, the call that it wants later, and its memory of requests.
+//! What the keepers store of a server: its state, its timers, and its memory of requests.
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
-use super::growing::{self, Later};
-use super::ring::{RING_BYTES_MAX, Ring};
+use super::growing::{self, Later, is_default};
+use super::ring::{self, RING_BYTES_MAX, Ring};
 
-/// The largest backup: a state, the call of a timer, a long reply, and the short replies and ids that a server remembers. It is
+/// The largest backup: a state, the calls of its timers, a long reply, and the short replies and ids that a server remembers. It is
 /// below the longest frame of the transport.
 pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
 
@@ -15,9 +16,12 @@ pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_
 pub struct Snapshot {
     /// The state. This must be the first field, for [`is_blank`] and [`due`].
     pub content: Content<Blob>,
-    /// The latest requests that the state includes, with their replies. No field follows that changes often: most of a large ring
-    /// stays as it is, and a patch leaves out the common end.
+    /// The latest requests that the state includes, with their replies. Most of a large ring stays as it is, and a patch leaves
+    /// out the common end.
     pub ring: Ring,
+    /// The timers that have names, the next one first. A node of 0.2.2 keeps them as they are, and does not ring them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named: Vec<Timer>,
     /// What later releases add. It belongs to the state, and ends with it.
     #[serde(default)]
     pub later: Later,
@@ -31,33 +35,48 @@ pub enum Content<B> {
     Nothing,
     /// The state.
     State(B),
-    /// The state of a server that wants a call later.
-    Timed(Timer<B>, B),
+    /// The timer without a name, and the state.
+    Timed(Timer, B),
 }
 
 /// A call that a server wants to get later: see `engine/timers.rs`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Timer<B> {
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Timer {
     /// When, in milliseconds since 1970. This must be the first field, for [`due`].
     pub due: u64,
-    /// How many milliseconds after the call that asked for it. This must be the second field, for [`timer`].
+    /// How many milliseconds after the call that asked for it; `u64::MAX` if that asked for a point in time. This must be the second
+    /// field, for [`timer`].
     pub after: u64,
     /// The call, as the layer above encodes it.
-    pub call: B,
+    pub call: Blob,
+    /// Its name among the timers of its server. One timer may have none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub name: SmolStr,
+    /// The milliseconds from one round to the next. 0 if the timer rings once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub every: u64,
+    /// By how many milliseconds `due` was put off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub late: u64,
     /// What later releases add.
     #[serde(default)]
     pub later: Later,
 }
 
-impl<B> Timer<B> {
+impl Timer {
     /// A timer that rings `after` so many milliseconds, at the time `due`.
-    pub fn new(due: u64, after: u64, call: B) -> Self {
+    pub fn new(due: u64, after: u64, call: Blob) -> Self {
         Self {
             due,
             after,
             call,
-            later: Later::default(),
+            ..Self::default()
         }
+    }
+
+    /// The time that its handler sees, however often the timer was put off.
+    pub fn time(&self) -> u64 {
+        self.due.saturating_sub(self.late)
     }
 }
 
@@ -76,20 +95,32 @@ pub fn is_blank(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
-/// When the server of an encoded [`Snapshot`] wants a call.
+/// When the server of an encoded [`Snapshot`] wants its next call.
 pub fn due(snapshot: &[u8]) -> Option<u64> {
     timer(snapshot).map(|(due, _)| due)
 }
 
-/// When the server of an encoded [`Snapshot`] wants a call, and how many milliseconds after it has asked for it.
+/// When the server of an encoded [`Snapshot`] wants its next call, and how many milliseconds after it has asked for it.
 pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
-    match snapshot {
-        [2, rest @ ..] => {
-            let timer = growing::next(&mut &*rest)?;
-            growing::read(timer).ok()
-        }
-        _ => None,
+    let take = |bytes: &mut &[u8]| growing::read(growing::next(bytes)?).ok();
+    let (variant, mut rest) = snapshot.split_first()?;
+    let unnamed = match variant {
+        1 => None,
+        2 => Some(take(&mut rest)?),
+        _ => return None,
+    };
+    let named = named_after(rest).and_then(|mut named| take(&mut named));
+    match (unnamed, named) {
+        (Some(one), Some(other)) => Some(Ord::min(one, other)),
+        (one, other) => one.or(other),
     }
+}
+
+/// Skips an encoded state and ring. Returns the named timers, if there are any.
+fn named_after(mut rest: &[u8]) -> Option<&[u8]> {
+    growing::next(&mut rest)?;
+    ring::skip(&mut rest)?;
+    (growing::number(&mut rest)? > 0).then_some(rest)
 }
 
 /// A [`Snapshot`] that borrows its contents, for encoding.
@@ -99,6 +130,9 @@ pub struct SnapshotRef<'a> {
     pub content: Content<Raw<'a>>,
     /// As in [`Snapshot::ring`].
     pub ring: &'a Ring,
+    /// As in [`Snapshot::named`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub named: &'a [&'a Timer],
     /// As in [`Snapshot::later`].
     pub later: &'a Later,
 }
@@ -137,6 +171,7 @@ mod tests {
             SnapshotRef {
                 content,
                 ring,
+                named: &[],
                 later,
             }
             .encode()
@@ -154,7 +189,7 @@ mod tests {
         };
         ring.remember(ids, b"reply", RING_LEN);
         let (state, call) = (&b"state"[..], &b"call"[..]);
-        let timer = Timer::new(1 << 40, 7, Raw(call));
+        let timer = Timer::new(1 << 40, 7, call.into());
         for (content, is_empty, when) in [
             (Content::Nothing, true, None),
             (Content::State(Raw(state)), false, None),
@@ -163,6 +198,7 @@ mod tests {
             let snapshot = SnapshotRef {
                 content,
                 ring: &ring,
+                named: &[],
                 later: &Later::default(),
             };
             let mut bytes = Vec::new();
@@ -175,5 +211,49 @@ mod tests {
             assert_eq!(read, (!is_empty).then_some(state));
         }
         assert_eq!((is_blank(&[]), due(&[]), due(&[2])), (true, None, None));
+    }
+
+    #[test]
+    fn the_next_timer_is_found_behind_any_ring() {
+        let timer = |due| Timer::new(due, due + 1, Blob::from(b"call"));
+        let mut ring = Ring::default();
+        for n in 0..300 {
+            let state = Blob::from(vec![7; n as usize]);
+            for (content, named, next) in [
+                (Content::State(state.clone()), vec![], None),
+                (
+                    Content::State(state.clone()),
+                    vec![timer(500), timer(700)],
+                    Some(500),
+                ),
+                (
+                    Content::Timed(timer(600), state.clone()),
+                    vec![timer(500)],
+                    Some(500),
+                ),
+                (
+                    Content::Timed(timer(400), state),
+                    vec![timer(500)],
+                    Some(400),
+                ),
+            ] {
+                let snapshot = Snapshot {
+                    content,
+                    ring: ring.clone(),
+                    named,
+                    later: Later::default(),
+                };
+                let mut bytes = Vec::new();
+                growing::write(&snapshot, &mut bytes).expect("it has a form");
+                assert_eq!(super::timer(&bytes), next.map(|due| (due, due + 1)), "{n}");
+            }
+            let ids = Ids {
+                once: (n % 2 == 0).then_some(RequestId(n << 64)),
+                id: Some(RequestId(n)),
+                ..Ids::default()
+            };
+            ring.remember(ids, b"reply", 3);
+            ring.pass(1 << 40);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The vocabulary of the protocol: identities, keys and time, each a type of its own.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
@@ -582,7 +583,36 @@ pub(crate) fn set_table_secret(secret: u64) {
 
 /// The hash by which the tables of this process place a key, made from the hash of the key.
 pub(crate) fn spread(hash: u64) -> u64 {
-    mix(hash, SECRET.load(Relaxed))
+    mix(
+        hash,
+        if IS_FIXED.get() {
+            0
+        } else {
+            SECRET.load(Relaxed)
+        },
+    )
+}
+
+thread_local! {
+    static IS_FIXED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// While this lives, [`spread`] has no secret on this thread. So a simulation runs alike, whatever nodes start on other threads.
+pub(crate) struct FixedTables {
+    before: bool,
+}
+
+impl FixedTables {
+    pub(crate) fn begin() -> Self {
+        let before = IS_FIXED.replace(true);
+        Self { before }
+    }
+}
+
+impl Drop for FixedTables {
+    fn drop(&mut self) {
+        IS_FIXED.set(self.before);
+    }
 }
 
 fn mix(hash: u64, secret: u64) -> u64 {

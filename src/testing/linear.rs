@@ -27,7 +27,7 @@ pub(super) struct Call {
 /// There is none. Returns the calls that the best attempt has explained.
 pub(super) fn check(
     calls: &[Call],
-    apply: &mut impl FnMut(&Blob, &Blob) -> (Blob, Blob),
+    apply: &mut impl FnMut(&Blob, &Call) -> (Blob, Blob),
 ) -> Result<(), Vec<usize>> {
     assert!(
         calls.len() <= CALLS_MAX,
@@ -54,7 +54,7 @@ pub(super) fn check(
         let first = left().filter_map(|at| Some(calls[at].answer.as_ref()?.0));
         let first = first.min().unwrap_or(u64::MAX);
         for at in left().filter(|at| calls[*at].begun <= first) {
-            let (next, answer) = apply(&state, &calls[at].call);
+            let (next, answer) = apply(&state, &calls[at]);
             let fits = calls[at]
                 .answer
                 .as_ref()
@@ -72,8 +72,8 @@ mod tests {
     use super::*;
 
     /// A sum, to which each call adds a number. The answer is the sum.
-    fn add(state: &Blob, call: &Blob) -> (Blob, Blob) {
-        let sum = state.first().unwrap_or(&0) + call[0];
+    fn add(state: &Blob, call: &Call) -> (Blob, Blob) {
+        let sum = state.first().unwrap_or(&0) + call.call[0];
         (Blob::from(&[sum]), Blob::from(&[sum]))
     }
 

@@ -10,10 +10,25 @@ use crate::error::CallError;
 use crate::protocol::engine::Request;
 use crate::protocol::types::KeyRef;
 
-/// There are no other servers.
-pub(super) struct NoOthers;
+/// There are no other servers, and the clock stands still.
+pub(super) struct NoOthers {
+    pub(super) now_ms: u64,
+}
 
 impl Calls for NoOthers {
+    /// No retry helps.
+    fn has_left(&self) -> bool {
+        true
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
+
     fn backed_up(
         &self,
         _: KeyRef<'_>,

@@ -4,7 +4,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::delta::{Delta, Piece};
-use statekeeper::protocol::engine::{Answer, Located, Msg, Page, Patch, Report, Request};
+use statekeeper::protocol::engine::{
+    Answer, Located, Msg, Page, Patch, Report, Request, Selection,
+};
 use statekeeper::protocol::growing;
 use statekeeper::protocol::types::{Epoch, Key, Kind, NodeId, RequestId};
 
@@ -254,6 +256,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
                 again: dice.percent(50),
                 once: dice.percent(20),
                 span: number(dice, 3) as u16,
+                ..Request::default()
             },
         },
         9 => Msg::Reply {
@@ -273,12 +276,18 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             token,
             kind: key.kind(),
             from: number(dice, 3),
+            to: Some(number(dice, 3)),
+            selection: Some(Box::new(Selection {
+                most: Some(number(dice, 3)),
+                ..Selection::default()
+            })),
         },
         17 => Msg::Keys {
             token,
             page: Page {
                 to: number(dice, 3),
                 keys: vec![key; dice.between(0, 300) as usize],
+                count: number(dice, 3).checked_sub(1),
             },
         },
         18 => Msg::Patch(Patch {

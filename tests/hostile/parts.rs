@@ -249,7 +249,7 @@ impl World {
             payload: Blob::from(vec![7; length]),
             again: false,
             once: false,
-            span: 0,
+            ..Request::default()
         };
         self.nodes[n].open.insert(token, key.clone());
         self.step(

@@ -222,7 +222,7 @@ pub fn request(op: u8, again: bool) -> Request {
         },
         again,
         once: false,
-        span: 0,
+        ..Request::default()
     }
 }
 

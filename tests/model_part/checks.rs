@@ -3,7 +3,7 @@
 use stateright::{Model, Property};
 
 use super::node::{Node, Waiter};
-use super::server::{Call, RUNG};
+use super::server::{Call, ROUND, RUNG};
 use super::world::{Action, Cfg, World};
 use crate::model::net::{KEY, Set, bit, has, index};
 
@@ -70,7 +70,9 @@ pub fn invariants() -> Vec<Property<Cfg>> {
         always(ONCE, |_, w| !w.state().has_duplicate()),
         always(RINGS, |_, w| {
             in_time(w, |w| {
-                applied(w, Call::AddAndSetTimer) == usize::from(w.state().count(RUNG))
+                let [one, two] =
+                    [Call::AddAndSetTimer, Call::AddAndSetTimers].map(|call| applied(w, call));
+                [RUNG, ROUND].map(|op| usize::from(w.state().count(op))) == [one + two, two]
             })
         }),
         always(TOLD, |_, w| {

@@ -1,5 +1,5 @@
 //! The server of the model. Its state counts the calls that changed it, and the program's [`Backup`] keeps its versions, its retries and
-//! its timer.
+//! its timers.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Ran, Request};
 use statekeeper::protocol::part::{
-    Backup, Cast, Change, Input, LastWords, NewTimer, Retry, requests,
+    Backup, Cast, Change, Failure, Input, LastWords, Retry, TimerChange, requests,
 };
 use statekeeper::protocol::ring::RING_LEN;
 use statekeeper::protocol::snapshot::Timer;
@@ -21,6 +21,9 @@ pub const DUE_MS: u64 = 1_000;
 /// The operation that the call of the timer counts.
 pub const RUNG: u8 = 7;
 
+/// The operation that the repeated timer counts. Its first round fails; the second one counts, and ends the timer.
+pub const ROUND: u8 = 6;
+
 /// What the handler does with a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Call {
@@ -30,6 +33,8 @@ pub enum Call {
     AddAndCast,
     /// It changes the state, and sets the timer.
     AddAndSetTimer,
+    /// It changes the state, and sets two timers with names for one time. One of them is repeated.
+    AddAndSetTimers,
     /// It calls another server with the state that it began with.
     Tell,
 }
@@ -90,12 +95,10 @@ impl Server {
                 Retry::Replied(reply) => Ran::Done { reply, data: None },
                 Retry::CarriedOut | Retry::Failed | Retry::Unknown => Ran::Unknown,
             })
-        } else if let Some(at_ms) = requests::time_of(request.call()) {
-            let op = self.backup.due_timer(at_ms).map(|timer| timer.call[0]);
-            self.backup.end_timer();
-            self.reply(&request, op, NewTimer::Same)
+        } else if requests::time_of(request.call()).is_some() {
+            return Some(self.ring(&request));
         } else if requests::watcher(&request).is_some() {
-            self.reply(&request, None, NewTimer::Same)
+            self.reply(&request, None, Vec::new())
         } else {
             return Some(self.handle_call(request, calls, token));
         };
@@ -105,33 +108,35 @@ impl Server {
     /// Lets the handler with this token go on. None if that handler belonged to an earlier server.
     pub fn resume(&mut self, token: u64) -> Option<Input> {
         let (_, request) = self.waiting.take_if(|(of, _)| *of == token)?;
-        Some(self.reply(&request, None, NewTimer::Same))
+        Some(self.reply(&request, None, Vec::new()))
     }
 
     fn handle_call(&mut self, request: Request, calls: &[Call], token: u64) -> Vec<Input> {
         let (op, key, gen_) = (request.call()[1], KEY.clone(), self.gen_);
         match calls[usize::from(op)] {
-            Call::Add => vec![self.reply(&request, Some(op), NewTimer::Same)],
+            Call::Add => vec![self.reply(&request, Some(op), Vec::new())],
             Call::AddAndCast => {
-                let ran = self.reply(&request, Some(op), NewTimer::Same);
-                let casts = vec![Cast {
-                    key: Key::new(Kind::of("model"), "other"),
-                    request: requests::plain(self.state().encode()),
-                }];
-                let ver = self.backup.ver();
+                let ran = self.reply(&request, Some(op), Vec::new());
+                let other = Key::new(Kind::of("model"), "other");
                 vec![
                     ran,
-                    Input::Casts {
-                        key,
-                        gen_,
-                        ver,
-                        casts,
-                    },
+                    self.cast(other, requests::plain(self.state().encode())),
                 ]
             }
+            Call::AddAndSetTimers => {
+                let set = |(name, op, every): (&str, u8, u64)| {
+                    TimerChange::Set(Timer {
+                        name: name.into(),
+                        every,
+                        ..Timer::new(DUE_MS - 1, DUE_MS, Blob::from(&[op]))
+                    })
+                };
+                let timers = [("once", RUNG, 0), ("rounds", ROUND, DUE_MS)].map(set);
+                vec![self.reply(&request, Some(op), timers.into())]
+            }
             Call::AddAndSetTimer => {
-                let timer = Box::new(Timer::new(DUE_MS, DUE_MS, Blob::from(&[RUNG])));
-                vec![self.reply(&request, Some(op), NewTimer::Is(Some(timer)))]
+                let timer = Timer::new(DUE_MS, DUE_MS, Blob::from(&[RUNG]));
+                vec![self.reply(&request, Some(op), vec![TimerChange::Set(timer)])]
             }
             Call::Tell => {
                 self.waiting = Some((token, request));
@@ -146,8 +151,40 @@ impl Server {
         }
     }
 
+    fn ring(&mut self, request: &Request) -> Vec<Input> {
+        let Some(timer) = self.backup.due_timer(request).cloned() else {
+            return vec![self.reply(request, None, Vec::new())];
+        };
+        self.backup.end_timer();
+        let ran = match timer.call[0] {
+            ROUND if timer.time() < DUE_MS => {
+                let reply = self.state().encode();
+                let data = self.backup.fail(request, &reply, Failure::Final, || 0);
+                self.ran(Ran::Done { reply, data })
+            }
+            ROUND => self.reply(request, Some(ROUND), vec![TimerChange::Cancel(timer.name)]),
+            op => self.reply(request, Some(op), Vec::new()),
+        };
+        // A timer that a planted defect keeps would ring without end.
+        let next = self
+            .backup
+            .next_ring(request)
+            .filter(|_| !self.state().has_duplicate());
+        let next = next.map(|next| self.cast(KEY.clone(), next));
+        [ran].into_iter().chain(next).collect()
+    }
+
+    fn cast(&self, key: Key, request: Request) -> Input {
+        Input::Casts {
+            key: KEY.clone(),
+            gen_: self.gen_,
+            ver: self.backup.ver(),
+            casts: vec![Cast { key, request }],
+        }
+    }
+
     /// Counts `op`, if there is one, and replies with the state.
-    fn reply(&mut self, request: &Request, op: Option<u8>, timer: NewTimer) -> Input {
+    fn reply(&mut self, request: &Request, op: Option<u8>, timer: Vec<TimerChange>) -> Input {
         let mut state = self.state();
         let change = op.map_or(Change::None, |op| {
             state.add(op);

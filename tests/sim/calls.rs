@@ -130,8 +130,8 @@ pub struct News {
 #[derive(Debug)]
 pub enum Asked {
     Call(Call),
-    /// The call of the timer that was due by that time.
-    Timer(u64),
+    /// The call of the timer.
+    Timer,
     /// The version.
     Watch,
 }
@@ -141,7 +141,7 @@ impl Asked {
     pub fn of(request: &Request) -> Self {
         match request.condemned().map_or(request.call(), |(_, call)| call) {
             [CALL, call @ ..] => Self::Call(decode(call)),
-            other => requests::time_of(other).map_or(Self::Watch, Self::Timer),
+            other => requests::time_of(other).map_or(Self::Watch, |_| Self::Timer),
         }
     }
 }

@@ -383,7 +383,16 @@ impl Cluster {
     /// Lists keys at a node, after healing.
     pub fn list(&mut self, process: u64, part: usize, kind: Kind, from: u64) -> u64 {
         let token = self.clients.token();
-        self.part(process, part, Input::List { token, kind, from });
+        self.part(
+            process,
+            part,
+            Input::List {
+                token,
+                kind,
+                from,
+                selection: Box::default(),
+            },
+        );
         token
     }
 

@@ -3,7 +3,7 @@
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
 use statekeeper::protocol::part::{
-    Arrived, Backup, Cast, Change, Effect, Input, Leased, NewTimer, OpenLinks, Part, Settings,
+    Arrived, Backup, Cast, Change, Effect, Input, Leased, OpenLinks, Part, Settings, TimerChange,
     requests,
 };
 use statekeeper::protocol::snapshot::Timer;
@@ -68,7 +68,7 @@ fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
     owner.0.handle(Leased::NO, call(&key));
     exchange(&mut owner, &mut home);
     let mut backup = Backup::read(&[], 0).expect("it is new");
-    let timer = NewTimer::Is(Some(Box::new(Timer::new(5_000, 5_000, Blob::EMPTY))));
+    let timer = vec![TimerChange::Set(Timer::new(5_000, 5_000, Blob::EMPTY))];
     let data = backup.write(
         &requests::plain(Blob::EMPTY),
         b"",

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::engine::{Ran, Request};
-use statekeeper::protocol::part::{Backup, Change, Failure, NewTimer, Retry};
+use statekeeper::protocol::part::{Backup, Change, Failure, Retry, TimerChange};
 use statekeeper::protocol::snapshot::Timer;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 
@@ -94,8 +94,8 @@ impl Server {
         if let Some(retry) = self.backup.of_retry(request) {
             return (of_retry(retry), None);
         }
-        if let Some((_, call)) = request.condemned() {
-            return self.refuse(request, call, now_ms);
+        if request.condemned().is_some() {
+            return self.refuse(request, now_ms);
         }
         let reply = match Asked::of(request) {
             Asked::Call(call) if call.fails && failed.insert(call.op) => {
@@ -109,7 +109,7 @@ impl Server {
                 return (ran, crashes.then_some(Incident::Crashed));
             }
             Asked::Call(call) => return self.handle(request, &call, now_ms),
-            Asked::Timer(at_ms) => match self.backup.due_timer(at_ms) {
+            Asked::Timer => match self.backup.due_timer(request).cloned() {
                 Some(timer) => {
                     self.backup.end_timer();
                     self.state.timer = None;
@@ -121,14 +121,14 @@ impl Server {
             Asked::Watch => Reply::Version(self.state.log.len() as u64),
         };
         (
-            self.write(request, &reply, Change::None, NewTimer::Same, now_ms),
+            self.write(request, &reply, Change::None, Vec::new(), now_ms),
             None,
         )
     }
 
     /// The handler, when it succeeds.
     fn handle(&mut self, request: &Request, call: &Call, now_ms: u64) -> (Ran, Option<Incident>) {
-        let mut timer = NewTimer::Same;
+        let mut timer = Vec::new();
         if call.deletes {
             self.state = State::default();
         } else if !call.is_read {
@@ -136,11 +136,11 @@ impl Server {
             if let (Extra::Timer { after_ms }, None) = (call.extra, self.state.timer) {
                 self.state.timer = Some(call.op);
                 let ring = encode(&Call::write(call.key, ring_of(call.op)));
-                timer = NewTimer::Is(Some(Box::new(Timer::new(
+                timer = vec![TimerChange::Set(Timer::new(
                     now_ms + after_ms,
                     after_ms,
                     ring,
-                ))));
+                ))];
             }
         }
         // As in the program, the first call writes the state even if it only reads.
@@ -163,14 +163,14 @@ impl Server {
     }
 
     /// Lets a condemned request fail without its handler.
-    fn refuse(&mut self, request: &Request, call: &[u8], now_ms: u64) -> (Ran, Option<Incident>) {
+    fn refuse(&mut self, request: &Request, now_ms: u64) -> (Ran, Option<Incident>) {
         let bare = Reply::Bare { failed: true };
         let (reply, timer) = match Asked::of(request) {
             Asked::Call(call) => (self.counted(&call, true), None),
-            Asked::Timer(at_ms) => (bare, self.backup.due_timer(at_ms).and(self.state.timer)),
+            Asked::Timer => (bare, self.backup.due_timer(request).and(self.state.timer)),
             Asked::Watch => (bare, None),
         };
-        self.backup.skip_timer(call);
+        self.backup.skip_timer(request);
         let ran = self.fail(request, &reply, Failure::Final, now_ms);
         (ran, timer.map(Incident::TimerCondemned))
     }
@@ -180,7 +180,7 @@ impl Server {
         request: &Request,
         reply: &Reply,
         change: Change,
-        timer: NewTimer,
+        timer: Vec<TimerChange>,
         now_ms: u64,
     ) -> Ran {
         let reply = reply.write();

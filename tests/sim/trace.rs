@@ -111,7 +111,7 @@ fn asked(request: &Request) -> String {
         ..
     } = match Asked::of(request) {
         Asked::Call(call) => call,
-        Asked::Timer(_) => return "ring".to_owned(),
+        Asked::Timer => return "ring".to_owned(),
         Asked::Watch => return "watch".to_owned(),
     };
     let what = match (is_read, fails) {

@@ -275,7 +275,7 @@ impl Cfg {
             payload: Blob::from(&[op]),
             again,
             once: false,
-            span: 0,
+            ..Request::default()
         };
         self.part(
             w,

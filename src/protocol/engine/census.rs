@@ -1,33 +1,38 @@
-//! Lists the keys of all servers, those at rest too, a range of hashes at a time.
+//! Lists and counts the keys of servers, those at rest too, a range of hashes at a time.
 //!
 //! ```text
 //!   the node that lists                       every member, for the keys whose home it is
-//!     │── ListKeys{from} ─────────────────────▶│  only with a lease and a complete barrier
+//!     │── ListKeys{from, to, selection} ──────▶│  only with a lease and a complete barrier
 //!     │◀─ Keys{from ≤ hash < to} ──────────────┤
-//!     │ all have answered in one epoch: the keys up to the lowest `to` are listed
+//!     │ all have answered in one epoch, for one range: its keys are listed
 //! ```
 //!
 //! A home whose barrier is complete knows all servers of its keys. All answers for a range come from one view, in which each key
 //! has one home. So a server that exists all the time is listed exactly once, however many views there are between two ranges.
+//!
+//! The homes select and count, so only wanted names travel. A member with many keys may answer for a shorter range. The others are then asked
+//! again for that range, since a count cannot be cut.
 //!
 //! Rule: **Census** (directory).
 //!
 //! [`Censuses`] owns the lists under way. [`Lister`] only reads the context and the slots.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::context::Context;
 use super::effect::{Effect, Effects};
-use super::messages::{Answer, Msg, Page};
+use super::messages::{Answer, Msg};
+use super::selection::{Page, Selection};
 use super::slots::Slots;
 use crate::protocol::snapshot::is_blank;
-use crate::protocol::types::{Key, Kind, NodeId};
+use crate::protocol::types::{Kind, NodeId};
 
-/// About how many keys a member lists at a time.
+/// About how many keys of its own a node has in the range that it asks for. A member answers for twice as many at most.
 const PAGE: u64 = 4_096;
 
 /// The most lists that a part makes at a time. Further ones are refused.
-const CENSUSES_MAX: usize = 16;
+pub(crate) const CENSUSES_MAX: usize = 16;
 
 /// After so many ticks, a list without all answers is given up.
 const PATIENCE: u64 = 100;
@@ -42,11 +47,11 @@ pub(super) struct Censuses {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Census {
     kind: Kind,
-    /// The lowest hash.
-    from: u64,
+    hashes: Range<u64>,
+    selection: Selection,
     /// The tick when it began.
     since: u64,
-    /// The members that have answered in this epoch.
+    /// The members that have answered in this epoch, for these hashes.
     heard: BTreeMap<NodeId, Page>,
 }
 
@@ -85,6 +90,7 @@ impl Lister<'_> {
         token: u64,
         kind: Kind,
         from: u64,
+        selection: Selection,
         out: &mut dyn Effects,
     ) {
         if self.censuses.by_token.len() >= CENSUSES_MAX {
@@ -92,7 +98,8 @@ impl Lister<'_> {
         }
         let census = Census {
             kind,
-            from,
+            hashes: from..self.end(from, PAGE),
+            selection,
             since: self.cx.tick,
             heard: BTreeMap::new(),
         };
@@ -109,53 +116,82 @@ impl Lister<'_> {
         }
     }
 
-    /// The first keys from this hash on whose home this node is. None while it may not know all of them.
-    pub(super) fn page(&self, leased: bool, kind: Kind, from: u64) -> Option<Page> {
+    /// The selected keys at the beginning of a range whose home this node is. None while it may not know all of them.
+    pub(super) fn page(
+        &self,
+        leased: bool,
+        kind: Kind,
+        hashes: Range<u64>,
+        selection: &Selection,
+    ) -> Option<Page> {
         if !leased || !self.cx.barrier.is_complete() || !self.cx.layout.has_enough_members() {
             return None;
         }
         // The sweep has ended before the barrier.
         let table = self.slots.unswept();
-        // The hashes are spread evenly. `u64::MAX` is the end: no hash is as great.
-        let span = u64::MAX / (table.len() as u64 + 1);
-        let to = from.saturating_add(span.saturating_mul(PAGE));
-        let places = 0..table.places();
+        let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE));
         let key_at = |place| {
-            let (hash, _) = table.role_at(place)?;
+            let (hash, _) = table
+                .role_at(place)
+                .filter(|(hash, _)| hashes.contains(hash))?;
             let (key, slot) = table.content_at(place)?;
-            let is_there =
-                (from..to).contains(&hash) && key.kind() == kind && !is_blank(slot.data());
-            is_there.then(|| key.with(hash))
+            (key.kind() == kind && !is_blank(slot.data())).then(|| key.with(hash))
         };
-        let keys = places
+        let keys = (0..table.places())
             .filter_map(key_at)
-            .filter(|key| self.cx.layout.is_home(key));
-        Some(Page {
-            to,
-            keys: keys.collect(),
-        })
+            .filter(|key| selection.has(key.name()) && self.cx.layout.is_home(key));
+        Some(selection.page(hashes.end, keys.collect()))
     }
 
     /// Takes the answer of a member.
-    pub(super) fn listed(&mut self, from: NodeId, token: u64, page: Page, out: &mut dyn Effects) {
+    pub(super) fn listed(
+        &mut self,
+        leased: bool,
+        from: NodeId,
+        token: u64,
+        mut page: Page,
+        out: &mut dyn Effects,
+    ) {
         let Some(census) = self.censuses.by_token.get_mut(&token) else {
             return;
         };
-        census.heard.insert(from, page);
-        let mut members = self.cx.layout.view().ids();
-        if !members.all(|id| census.heard.contains_key(id)) {
+        let Census {
+            hashes,
+            selection,
+            heard,
+            ..
+        } = census;
+        if page.count.is_none() {
+            let to = page.to.min(hashes.end);
+            page.keys
+                .retain(|key| key.hash() < to && selection.has(key.name()));
+            page = selection.page(to, page.keys);
+        }
+        // It may answer the question for a longer range.
+        if page.to > hashes.end || page.to <= hashes.start {
             return;
         }
-        let Some(Census { heard, .. }) = self.censuses.by_token.remove(&token) else {
-            return;
-        };
-        let to = heard.values().map(|page| page.to).min();
-        let to = to.unwrap_or(u64::MAX);
-        let keys = heard.into_values().flat_map(|page| page.keys);
-        let mut keys: Vec<Key> = keys.filter(|key| key.hash() < to).collect();
-        keys.sort_unstable();
-        let page = Page { to, keys };
-        out.push(Effect::Listed { token, page });
+        let is_shorter = page.to < hashes.end;
+        if is_shorter {
+            hashes.end = page.to;
+            heard.clear();
+        }
+        heard.insert(from, page);
+        if self.cx.layout.view().ids().all(|id| heard.contains_key(id)) {
+            let pages = std::mem::take(heard).into_values();
+            let mut page = pages.fold(Page::default(), |all, page| selection.join(all, page));
+            page.keys.sort_unstable();
+            self.censuses.by_token.remove(&token);
+            out.push(Effect::Listed { token, page });
+        } else if is_shorter {
+            self.ask(leased, token, out);
+        }
+    }
+
+    /// The end of a range in which this node has about so many keys. The hashes are spread evenly, and none is `u64::MAX`.
+    fn end(&self, from: u64, keys: u64) -> u64 {
+        let span = u64::MAX / (self.slots.unswept().len() as u64 + 1);
+        from.saturating_add(span.saturating_mul(keys))
     }
 
     /// Asks the members that have not answered.
@@ -163,14 +199,21 @@ impl Lister<'_> {
         let Some(census) = self.censuses.by_token.get(&token) else {
             return;
         };
-        let (layout, kind, from) = (&self.cx.layout, census.kind, census.from);
+        let (layout, kind, hashes) = (&self.cx.layout, census.kind, census.hashes.clone());
         for to in layout.peers().filter(|id| !census.heard.contains_key(id)) {
-            out.send(to, Msg::ListKeys { token, kind, from });
+            let msg = Msg::ListKeys {
+                token,
+                kind,
+                from: hashes.start,
+                to: Some(hashes.end),
+                selection: Some(Box::new(census.selection.clone())),
+            };
+            out.send(to, msg);
         }
         if !census.heard.contains_key(layout.me())
-            && let Some(page) = self.page(leased, kind, from)
+            && let Some(page) = self.page(leased, kind, hashes, &census.selection)
         {
-            self.listed(layout.me().clone(), token, page, out);
+            self.listed(leased, layout.me().clone(), token, page, out);
         }
     }
 }

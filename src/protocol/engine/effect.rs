@@ -2,7 +2,8 @@
 
 use super::super::blob::Blob;
 use super::super::types::{Epoch, Key, NodeId};
-use super::messages::{Answer, Located, Msg, Page, Request};
+use super::messages::{Answer, Located, Msg, Request};
+use super::selection::Page;
 
 /// How far the barrier of an epoch is.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

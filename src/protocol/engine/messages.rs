@@ -4,10 +4,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::super::blob::Blob;
 use super::super::delta::Delta;
-use super::super::growing::NotKnown;
+use super::super::growing::{NotKnown, is_default};
 use super::super::ring::Ids;
 use super::super::types::{Epoch, Key, Kind, NodeId, NodeName, RequestId};
 use super::super::view::View;
+use super::selection::{Page, Selection};
 
 /// The first byte of a condemned call: see [`Request::condemn`]. The layer above begins no call with it.
 const CONDEMNED: u8 = u8::MAX;
@@ -16,7 +17,7 @@ const CONDEMNED: u8 = u8::MAX;
 const NAMES_MAX: usize = u8::MAX as usize;
 
 /// A request of a client to a server.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Request {
     /// The id from the first node that forwarded the request.
     pub id: Option<RequestId>,
@@ -29,6 +30,9 @@ pub struct Request {
     pub again: bool,
     /// How many ids, counting back from `id`, may still be retried: see [`Issuer::span`](super::super::ring::Issuer::span).
     pub span: u16,
+    /// When the client made the call, in milliseconds since 1970. Each copy of the request has the same time. 0 if nobody said.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub made_ms: u64,
 }
 
 impl Request {
@@ -275,6 +279,12 @@ pub enum Msg {
         kind: Kind,
         /// The lowest hash.
         from: u64,
+        /// The range ends before this hash at the latest.
+        #[serde(default, skip_serializing_if = "is_default")]
+        to: Option<u64>,
+        /// Which of the keys. A node of 0.2.2 wants all.
+        #[serde(default, skip_serializing_if = "is_default")]
+        selection: Option<Box<Selection>>,
     },
     /// The answer to `ListKeys`, in the same epoch.
     Keys {
@@ -301,15 +311,6 @@ pub enum Msg {
 /// Reads an answer. One that only later releases know leaves open whether the request was carried out.
 fn answer<'de, D: Deserializer<'de>>(from: D) -> Result<Answer, D::Error> {
     Ok(Answer::deserialize(from).unwrap_or(Answer::Unknown))
-}
-
-/// The keys of a range of hashes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Page {
-    /// The range ends before this hash. `u64::MAX`: nothing follows.
-    pub to: u64,
-    /// The keys.
-    pub keys: Vec<Key>,
 }
 
 /// What has changed in a state: see `patch`.
@@ -420,6 +421,8 @@ pub enum Input {
         kind: Kind,
         /// The lowest hash.
         from: u64,
+        /// Which of the keys.
+        selection: Box<Selection>,
     },
     /// A client gave up: forget its request if that has not started.
     Cancel {
@@ -607,6 +610,9 @@ impl Msg {
             } => data.len(),
             Self::Forward { request, .. } => request.payload.len(),
             Self::Patch(patch) => patch.delta.len(),
+            Self::ListKeys { selection, .. } => selection
+                .as_ref()
+                .map_or(0, |it| it.prefix.len() + it.after.len()),
             Self::Keys { page, .. } => page.keys.len() * size_of::<Key>(),
             Self::Reply {
                 answer: Answer::Reply(bytes),
@@ -624,7 +630,6 @@ impl Msg {
             | Self::Report { .. }
             | Self::Full { .. }
             | Self::Changed { .. }
-            | Self::ListKeys { .. }
             | Self::NotKnown(_)
             | Self::Erase { .. } => 0,
         }

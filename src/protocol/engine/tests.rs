@@ -68,7 +68,7 @@ pub(super) fn request(n: u128) -> Request {
         payload: Blob::EMPTY,
         again: false,
         once: false,
-        span: 0,
+        ..Request::default()
     }
 }
 

@@ -72,9 +72,9 @@ pub(super) fn due(
     due.collect()
 }
 
-/// The time for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.
+/// The time of the timer for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.
 pub(super) fn time_of(slots: &Slots, key: &Key, now: u64) -> u64 {
-    timer_of(slots, key).map_or(now, |(due, _)| due.max(now))
+    timer_of(slots, key).map_or(now, |(due, _)| due)
 }
 
 /// When the server wants its call, and how long after it has asked.

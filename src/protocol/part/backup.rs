@@ -1,4 +1,4 @@
-//! The backup of a running server: its encoded state, the call that it wants later, and its memory of requests. The part writes it to the
+//! The backup of a running server: its encoded state, its timers, and its memory of requests. The part writes it to the
 //! keepers, and after a crash nothing else is left of the server.
 //!
 //! Rule: **What a server writes** (retries).
@@ -16,12 +16,10 @@ use super::super::blob::{self, Blob, Raw};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::growing::Later;
-use super::super::ring::{Ids, Known, REMEMBERED_MS, RING_LEN, Ring, is_long};
+use super::super::ring::{Ids, Known, RING_LEN, Ring, is_long};
 use super::super::snapshot::{BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
 use super::requests;
-
-/// For how long a timer rings again if its handler could not reach another server. The ids of the handler's calls count as long.
-const RINGS_MS: u64 = REMEMBERED_MS;
+use super::schedule::{Rung, Schedule, TimerChange};
 
 /// The backup of one running server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -29,12 +27,12 @@ pub struct Backup {
     ring: Ring,
     /// The encoded state. None if no call has succeeded since the server was created or deleted.
     state: Option<Blob>,
-    /// The call that the server wants later. Only a server with a state has one.
-    timer: Option<Box<Timer<Blob>>>,
+    /// Only a server with a state has timers.
+    timers: Schedule,
     /// What a node of a later release has written beside the state.
     later: Later,
-    /// Whether the server has got the call of its timer. Its next backup says so.
-    has_fired: bool,
+    /// What became of the first timer, if the request in hand rings it.
+    rung: Option<Rung>,
     /// The version, as the part will count it.
     ver: u64,
     /// Whether the ring has requests that the part has not been told of. They changed nothing.
@@ -51,18 +49,8 @@ pub enum Change {
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is gone, and its timer with it.
+    /// The state is gone, and its timers with it.
     Deleted,
-}
-
-/// What a handler does to the timer of its server.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum NewTimer {
-    /// The handler leaves it as it is.
-    #[default]
-    Same,
-    /// The handler sets another one, or none.
-    Is(Option<Box<Timer<Blob>>>),
 }
 
 /// What a server knows of a request that its handler must not get again.
@@ -83,8 +71,8 @@ pub enum Retry {
 pub enum Failure {
     /// A retry hears of the same failure.
     Final,
-    /// The handler could not reach another server. A client's retry is carried out. If this timer made the request, it rings again.
-    Passing(Option<Box<Timer<Blob>>>),
+    /// The handler could not reach another server. A client's retry is carried out. If a timer made the request, it rings again.
+    Passing,
     /// The server crashed, and ends now.
     Crash,
 }
@@ -105,6 +93,7 @@ impl Backup {
         let Snapshot {
             ring,
             content,
+            named,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -113,14 +102,14 @@ impl Backup {
         let (timer, state) = match content {
             Content::Nothing => (None, None),
             Content::State(state) => (None, Some(state)),
-            Content::Timed(timer, state) => (Some(Box::new(timer)), Some(state)),
+            Content::Timed(timer, state) => (Some(timer), Some(state)),
         };
         Ok(Self {
             ring,
             state,
-            timer,
+            timers: Schedule::new(timer, named),
             later,
-            has_fired: false,
+            rung: None,
             ver,
             is_ahead: false,
             ring_len: RING_LEN as u8,
@@ -156,41 +145,52 @@ impl Backup {
         self.known(ids).or_else(|| self.known(of_node()?))
     }
 
-    /// The timer, if its time had come at `at_ms`. The handler gets its call.
-    pub fn due_timer(&mut self, at_ms: u64) -> Option<Box<Timer<Blob>>> {
-        let timer = self.timer.as_ref().filter(|timer| timer.due <= at_ms);
-        self.has_fired = timer.is_some();
-        timer.cloned()
+    /// The timers, the next one first.
+    pub fn timers(&self) -> &[Timer] {
+        self.timers.all()
     }
 
-    /// Ends the timer that is due, since the handler gets its call now. Even if that fails, the next backup does not have the timer.
+    /// The timer that a request rings, unless it has rung already.
+    pub fn due_timer(&mut self, request: &Request) -> Option<&Timer> {
+        let call = request.condemned().map_or(request.call(), |(_, call)| call);
+        let timer = requests::time_of(call).and_then(|due| self.timers.meant(due, request.made_ms));
+        self.rung = timer.map(|_| Rung::Unread);
+        timer
+    }
+
+    /// Ends the timer that is due, or its round, since the handler gets its call now. The next backup says so, even if the handler fails.
     pub fn end_timer(&mut self) {
-        if self.has_fired && !self.planted.has(Defect::TimerKept) {
-            self.timer = None;
+        if self.rung.is_some() && !self.planted.has(Defect::TimerKept) {
+            self.rung = Some(Rung::Handled);
         }
     }
 
-    /// Ends the timer if it has made this call, which no handler gets any more.
-    pub fn skip_timer(&mut self, call: &[u8]) {
-        if let Some(at_ms) = requests::time_of(call) {
-            self.due_timer(at_ms);
-            self.end_timer();
-        }
+    /// Ends the timer that a condemned request would ring. No handler gets its call any more.
+    pub fn skip_timer(&mut self, request: &Request) {
+        self.rung = self.due_timer(request).map(|_| Rung::Condemned);
+    }
+
+    /// The cast by which the server rings its next named timer, after `request` has rung one and made a version. The home would ring only
+    /// one in a tick. The time of these casts does not advance, so they come to an end.
+    pub fn next_ring(&self, request: &Request) -> Option<Request> {
+        requests::time_of(request.call())?;
+        let next = self.timers().first().filter(|it| !it.name.is_empty())?;
+        (next.due <= request.made_ms).then(|| requests::timer(next.due, request.made_ms))
     }
 
     /// Remembers the reply and the new state. Returns the new version of the backup, if there is one.
     ///
     /// # Errors
-    /// The backup would be too large; nothing changed.
+    /// The backup would be too large, or have too many timers; nothing changed.
     pub fn write(
         &mut self,
         request: &Request,
         reply: &[u8],
         change: Change,
-        timer: NewTimer,
+        timers: Vec<TimerChange>,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
-        self.record(request, reply, change, timer, false, now_ms)
+        self.record(request, reply, change, timers, false, now_ms)
     }
 
     /// Remembers that a request failed with this reply. Returns the new version of the backup, if there is one. If the backup has no room
@@ -204,13 +204,15 @@ impl Backup {
     ) -> Option<Blob> {
         let ends = matches!(failure, Failure::Crash);
         let mut request = request.clone();
-        if let Failure::Passing(timer) = failure {
+        if let Failure::Passing = failure {
             // The client may retry, but no copy of this try may be carried out.
             request.once = false;
-            let again = timer.filter(|timer| now_ms() < timer.due.saturating_add(RINGS_MS));
-            self.timer = again.or(self.timer.take());
+            self.rung = self.rung.map(|_| Rung::Unfinished);
+        } else if self.planted.has(Defect::FailureEndsRounds) {
+            self.rung = self.rung.map(|_| Rung::Condemned);
         }
-        let written = self.record(&request, reply, Change::None, NewTimer::Same, ends, now_ms);
+        let written = self.record(&request, reply, Change::None, Vec::new(), ends, now_ms);
+        self.rung = None;
         written.ok().flatten()
     }
 
@@ -246,32 +248,35 @@ impl Backup {
         request: &Request,
         reply: &[u8],
         change: Change,
-        new_timer: NewTimer,
+        timers: Vec<TimerChange>,
         end: bool,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
-        let timer = match new_timer {
-            NewTimer::Is(timer) if timer != self.timer => Some(timer),
-            NewTimer::Is(_) | NewTimer::Same => None,
-        };
-        // If the handler was not reached, the timer stays.
-        self.has_fired &= self.timer.is_none();
-        let is_timed_anew = timer.is_some() || self.has_fired;
+        let mut schedule = None;
+        if self.rung.is_some() || !timers.is_empty() {
+            // If our clock is behind that of the home, the home would ring the next round at once.
+            let now_ms = now_ms().max(self.rung.map_or(0, |_| request.made_ms));
+            let next = self.timers.after(self.rung, timers, now_ms)?;
+            schedule = (next != self.timers).then_some(next);
+        }
+        let is_timed_anew = schedule.is_some();
         let is_read = matches!(change, Change::None) && !request.once && !is_timed_anew;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
         let has_news = is_remembered || is_timed_anew || end && self.is_ahead;
         let (state, lasts) = match change {
-            Change::None if !has_news => return Ok(None),
+            Change::None if !has_news => {
+                self.rung = None;
+                return Ok(None);
+            }
             Change::None => (self.state.clone(), request.once || is_timed_anew || end),
             Change::State(state) => (Some(state), true),
             Change::Deleted => (None, true),
         };
         let of_state = state.as_ref().map_or(0, |state| state.len());
-        let timer = timer.unwrap_or_else(|| self.timer.clone());
-        let of_timer = timer.as_ref().map_or(0, |timer| timer.call.len());
+        let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
         let of_reply = if is_remembered { reply.len() } else { 0 };
         let of_ring = self.ring.weight_with(of_reply);
-        let len = of_state + of_timer + of_ring + self.later.len();
+        let len = of_state + of_timers + of_ring + self.later.len();
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.ring.is_aging() {
             self.ring.pass(now_ms());
@@ -280,9 +285,11 @@ impl Backup {
             self.ring
                 .remember(request.ids(), reply, self.ring_len.into());
         }
-        self.timer = timer.filter(|_| state.is_some());
+        self.rung = None;
         if state.is_none() {
-            self.later = Later::default();
+            (self.timers, self.later) = Default::default();
+        } else if let Some(schedule) = schedule {
+            self.timers = schedule;
         }
         self.state = state;
         self.is_ahead = !lasts;
@@ -290,30 +297,22 @@ impl Backup {
             return Ok(None);
         }
         self.ver += 1;
-        self.has_fired = false;
         self.encode(&self.ring).map(Some)
     }
 
     /// Encodes the backup, with this memory of requests.
     fn encode(&self, ring: &Ring) -> Result<Blob, String> {
-        let content = match (&self.state, &self.timer) {
+        let content = match (&self.state, self.timers.unnamed()) {
             (None, _) => Content::Nothing,
             (Some(state), None) => Content::State(Raw(state)),
-            (Some(state), Some(timer)) => {
-                let timer = Timer {
-                    due: timer.due,
-                    after: timer.after,
-                    call: Raw(&timer.call),
-                    later: timer.later.clone(),
-                };
-                Content::Timed(timer, Raw(state))
-            }
+            (Some(state), Some(timer)) => Content::Timed(timer.clone(), Raw(state)),
         };
-        let later = &self.later;
+        let named: Vec<&Timer> = self.timers.named().collect();
         SnapshotRef {
             content,
             ring,
-            later,
+            named: &named,
+            later: &self.later,
         }
         .encode()
     }
@@ -332,7 +331,7 @@ mod tests {
     fn note(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
         let request = call::of_encoded(RequestId(id), b"");
         let change = Change::State(Blob::from(&id.to_le_bytes()));
-        let written = backup.write(&request, reply, change, NewTimer::Same, clock::now_ms);
+        let written = backup.write(&request, reply, change, Vec::new(), clock::now_ms);
         assert!(written.is_ok_and(|data| data.is_some()));
         request
     }
@@ -387,13 +386,7 @@ mod tests {
         let before = backup.ring.clone();
         let mut read = |len| {
             let reply = vec![0; len];
-            let written = backup.write(
-                &request,
-                &reply,
-                Change::None,
-                NewTimer::Same,
-                clock::now_ms,
-            );
+            let written = backup.write(&request, &reply, Change::None, Vec::new(), clock::now_ms);
             assert_eq!(written, Ok(None));
             backup.ring == before
         };
@@ -419,7 +412,7 @@ mod tests {
             // Of the clients of another node.
             request.id = (n % 4 < 2).then(|| issuer.issue());
             let timer = Timer::new(n as u64, 1, Blob::EMPTY);
-            let (state, timer) = (Blob::from(&text[..]), NewTimer::Is(Some(Box::new(timer))));
+            let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);
             let written = backup.write(
                 &request,
                 b"reply",
@@ -440,34 +433,41 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         note(&mut backup, 1, b"");
         let data = backup.encode(&backup.ring).expect("it has room");
-        let added = [&data, &b"more timers"[..]].concat();
+        let added = [&data, &b"\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         note(&mut backup, 2, b"");
         let written = backup.encode(&backup.ring).expect("it has room");
-        assert!(written.ends_with(b"more timers"));
+        assert!(written.ends_with(b"more fields"));
         let request = call::without_id(b"");
-        let deleted = backup.write(
-            &request,
-            b"",
-            Change::Deleted,
-            NewTimer::Same,
-            clock::now_ms,
-        );
+        let deleted = backup.write(&request, b"", Change::Deleted, Vec::new(), clock::now_ms);
         let written = deleted.expect("it has room").expect("it has changed");
-        assert!(!written.ends_with(b"more timers"));
+        assert!(!written.ends_with(b"more fields"));
+    }
+
+    #[test]
+    fn an_owner_whose_clock_is_behind_sets_the_next_round_by_the_clock_of_the_home() {
+        let (mut backup, hour) = (Backup::read(&[], 0).expect("it is new"), 3_600_000);
+        let timer = Timer {
+            name: "rounds".into(),
+            every: 500,
+            ..Timer::new(hour, 500, Blob::EMPTY)
+        };
+        let (state, timers) = (Change::State(Blob::EMPTY), vec![TimerChange::Set(timer)]);
+        backup
+            .write(&call::without_id(b""), b"", state, timers, || 0)
+            .expect("it has room");
+        let ring = requests::timer(hour, hour + 30);
+        backup.due_timer(&ring);
+        backup.end_timer();
+        backup.fail(&ring, b"", Failure::Final, || 530);
+        assert_eq!(backup.timers()[0].due, hour + 500);
     }
 
     #[test]
     fn a_deleted_server_still_knows_what_clients_asked() {
         let (mut backup, first) = called_often();
         let request = call::without_id(b"");
-        let deleted = backup.write(
-            &request,
-            b"",
-            Change::Deleted,
-            NewTimer::Same,
-            clock::now_ms,
-        );
+        let deleted = backup.write(&request, b"", Change::Deleted, Vec::new(), clock::now_ms);
         assert!(deleted.is_ok_and(|data| data.is_some()));
         assert!(first.iter().all(|it| backup.of_retry(it).is_some()));
     }

@@ -161,7 +161,7 @@ mod tests {
     fn cast(pair: &mut Pair, ver: u64) -> (Effect, Vec<Effect>) {
         let cast = Cast {
             key: pair.key.clone(),
-            request: requests::timer(ver),
+            request: requests::timer(ver, 0),
         };
         let now = pair.step(Input::Casts {
             key: pair.key.clone(),

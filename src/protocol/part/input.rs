@@ -5,7 +5,7 @@
 //! Each input comes with a [`Leased`], which names its view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Ran, Request};
+use super::super::engine::{Ran, Request, Selection};
 use super::super::types::{ClusterId, Epoch, Key, Kind, NodeId};
 use super::super::view::View;
 use super::backup::LastWords;
@@ -47,7 +47,12 @@ pub enum Input {
     /// A client asks where a server is.
     Locate { token: u64, key: Key },
     /// A client wants the next keys of a server type whose hashes are `from` or greater.
-    List { token: u64, kind: Kind, from: u64 },
+    List {
+        token: u64,
+        kind: Kind,
+        from: u64,
+        selection: Box<Selection>,
+    },
     /// A client gave up. The part forgets its request, unless a server has it.
     Cancel { token: u64, key: Key },
 

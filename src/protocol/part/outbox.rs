@@ -423,6 +423,7 @@ mod tests {
                 again,
                 once: false,
                 span: 1,
+                ..Request::default()
             },
         };
         for again in [false, true, true] {

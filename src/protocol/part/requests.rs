@@ -4,7 +4,7 @@ use super::super::blob::Blob;
 use super::super::engine::Request;
 use super::super::types::NodeName;
 
-/// Handle the call that the server wanted to get by now. The time follows.
+/// Handle the call that the server wanted to get at some time, which follows.
 const TIMER: u8 = 3;
 
 /// Say which version the state has, and tell a node of the next change. The node's name follows.
@@ -13,18 +13,18 @@ pub(crate) const WATCH: u8 = 4;
 /// A request that has no id, and was never sent.
 pub fn plain(payload: Blob) -> Request {
     Request {
-        id: None,
         payload,
-        once: false,
-        again: false,
-        span: 0,
+        ..Request::default()
     }
 }
 
-/// The request to handle the call that a server wanted to get by `now_ms`.
-pub fn timer(now_ms: u64) -> Request {
-    let [a, b, c, d, e, f, g, h] = now_ms.to_le_bytes();
-    plain(Blob::from(&[TIMER, a, b, c, d, e, f, g, h]))
+/// The request to ring the timer that is due at `due_ms`, from a home whose clock says `now_ms`.
+pub fn timer(due_ms: u64, now_ms: u64) -> Request {
+    let [a, b, c, d, e, f, g, h] = due_ms.to_le_bytes();
+    Request {
+        made_ms: now_ms,
+        ..plain(Blob::from(&[TIMER, a, b, c, d, e, f, g, h]))
+    }
 }
 
 /// The time in a call that [`timer`] has made. None for any other call.

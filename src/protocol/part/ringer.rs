@@ -27,7 +27,7 @@ impl Ringer {
     pub(super) fn ring(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
         for due in engine.due_timers(now_ms) {
             let key = due.key.clone();
-            let request = requests::timer(engine.time_of(&key, now_ms));
+            let request = requests::timer(engine.time_of(&key, now_ms), now_ms);
             if due.dead.is_empty() {
                 out.effects.push_back(Effect::Cast(Cast { key, request }));
             } else {
@@ -66,14 +66,14 @@ mod tests {
     use super::super::super::blob::Blob;
     use super::super::super::snapshot::Timer;
     use super::super::tests::{Pair, install, member};
-    use super::super::{Backup, Change, Input, NewTimer};
+    use super::super::{Backup, Change, Input, TimerChange};
     use super::*;
 
     const DUE: Input = Input::Tick { now_ms: 500 };
 
     fn timed() -> Pair {
         let (mut pair, request) = (Pair::new(), requests::plain(Blob::EMPTY));
-        let timer = NewTimer::Is(Some(Box::new(Timer::new(500, 500, Blob::EMPTY))));
+        let timer = vec![TimerChange::Set(Timer::new(500, 500, Blob::EMPTY))];
         let mut backup = Backup::read(&[], 1).expect("it is new");
         let data = backup.write(&request, b"", Change::State(Blob::EMPTY), timer, || 0);
         pair.call(request, data.expect("it has room"));
@@ -85,7 +85,7 @@ mod tests {
     fn the_call_of_a_timer_is_a_cast() {
         let mut pair = timed();
         assert_eq!(pair.tick(), []);
-        let (key, request) = (pair.key.clone(), requests::timer(500));
+        let (key, request) = (pair.key.clone(), requests::timer(500, 500));
         assert_eq!(pair.step(DUE), [Effect::Cast(Cast { key, request })]);
     }
 

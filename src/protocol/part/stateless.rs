@@ -5,6 +5,7 @@
 //! Such a server goes to rest at the next tick at which it can, without an idle time. This file only reads the engine.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Bound::{Included, Unbounded};
 
 use super::super::engine::{Engine, Ran};
 use super::super::snapshot::is_blank;
@@ -16,7 +17,11 @@ const AT_A_TICK: usize = 1_000;
 
 /// The servers of this node that had no state when we last looked.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Stateless(BTreeSet<Key>);
+pub(super) struct Stateless {
+    keys: BTreeSet<Key>,
+    /// Where the next tick goes on, if the last one left some out. Watched servers stay, and must not hide the others.
+    next: Option<Key>,
+}
 
 impl Stateless {
     /// Notes the server if it has no state after this outcome.
@@ -25,7 +30,7 @@ impl Stateless {
             Ran::Done {
                 data: Some(data), ..
             } if is_blank(data) => {
-                self.0.insert(key.clone());
+                self.keys.insert(key.clone());
             }
             // Its first call may have failed.
             Ran::Done { data: None, .. } => self.look_at(key, engine),
@@ -37,8 +42,8 @@ impl Stateless {
     fn check(&mut self, key: &Key, engine: &Engine) -> Option<Epoch> {
         let owned = engine.owned_state(key).filter(|(.., data)| is_blank(data));
         match owned {
-            Some(_) => self.0.insert(key.clone()),
-            None => self.0.remove(key),
+            Some(_) => self.keys.insert(key.clone()),
+            None => self.keys.remove(key),
         };
         owned.map(|(gen_, ..)| gen_)
     }
@@ -48,9 +53,12 @@ impl Stateless {
         self.check(key, engine);
     }
 
-    /// Has the driver offer some of the servers for rest. Those that stay get another try at the next tick.
+    /// Has the driver offer some of the servers for rest. Those that stay get another try when all have had theirs.
     pub(super) fn tick(&mut self, engine: &Engine, effects: &mut VecDeque<Effect>) {
-        let keys: Vec<Key> = self.0.iter().take(AT_A_TICK).cloned().collect();
+        let from = self.next.take().map_or(Unbounded, Included);
+        let mut rest = self.keys.range((from, Unbounded)).cloned();
+        let keys: Vec<Key> = rest.by_ref().take(AT_A_TICK).collect();
+        self.next = rest.next();
         for key in keys {
             if let Some(gen_) = self.check(&key, engine) {
                 effects.push_back(Effect::Stateless { key, gen_ });
@@ -85,5 +93,21 @@ mod tests {
             }
             assert_eq!(pair.tick(), []);
         }
+    }
+
+    #[test]
+    fn servers_that_stay_do_not_keep_others_from_their_turn() {
+        let mut pair = Pair::new();
+        let keys = (0..).map(|n| Key::new(pair.key.kind(), format!("blank {n}")));
+        let keys = keys.filter(|key| pair.owner.engine.has_authority(key));
+        for key in keys.take(AT_A_TICK + 5).collect::<Vec<_>>() {
+            pair.key = key;
+            pair.call(requests::plain(Blob::EMPTY), Some(Blob::from(&[0])));
+            pair.settle();
+        }
+        assert_eq!(
+            [(); 3].map(|()| pair.tick().len()),
+            [AT_A_TICK, 5, AT_A_TICK]
+        );
     }
 }

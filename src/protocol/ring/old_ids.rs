@@ -16,6 +16,7 @@
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::super::blob::{Blob, Raw};
+use super::super::growing;
 use super::super::types::RequestId;
 
 /// For how long the id of a client is remembered at least: somebody who reloads a page, and a proxy that tries again after a
@@ -58,6 +59,14 @@ pub(super) struct OldIds {
 /// The encoded form of [`OldIds`], not checked yet. Like that of the ring, it never gets another field.
 #[derive(Deserialize)]
 struct Written(u64, u64, Blob, Blob);
+
+/// Takes a [`Written`] off the beginning of `bytes`. None if it is cut off.
+pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
+    growing::number(bytes)?;
+    growing::number(bytes)?;
+    growing::next(bytes)?;
+    growing::next(bytes).map(drop)
+}
 
 impl Serialize for OldIds {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

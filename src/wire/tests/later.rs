@@ -250,6 +250,8 @@ struct TracedRequest {
     again: bool,
     span: u16,
     #[serde(default, skip_serializing_if = "is_default")]
+    made_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
     trace: Option<[u8; 16]>,
     #[serde(default, skip_serializing_if = "is_default")]
     waits_for_disks: bool,
@@ -281,6 +283,7 @@ fn a_call_may_have_a_trace_and_wait_for_the_disks() {
             once: false,
             again: true,
             span: 300,
+            ..Request::default()
         },
     };
     let new = |trace, waits_for_disks| ToPart::Forward {
@@ -292,6 +295,7 @@ fn a_call_may_have_a_trace_and_wait_for_the_disks() {
             once: false,
             again: true,
             span: 300,
+            made_ms: 0,
             trace,
             waits_for_disks,
         },
@@ -319,69 +323,30 @@ fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
     }
 }
 
-/// A backup of a server with several timers. Each has a name. The next one to ring is where old nodes look for it.
+/// A backup, as release 0.2.2 knows it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct ManyTimers {
-    content: TimedContent,
+struct OneTimer {
+    content: Content<Blob>,
     ring: Ring,
-    #[serde(default, skip_serializing_if = "is_default")]
-    further: Vec<NamedTimer>,
-}
-
-#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-enum TimedContent {
-    _Nothing,
-    _State,
-    Timed(NamedTimer, Blob),
-}
-
-#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct NamedTimer {
-    due: u64,
-    after: u64,
-    call: Blob,
-    #[serde(default, skip_serializing_if = "is_default")]
-    name: String,
-}
-
-fn timer(due: u64, name: &str) -> NamedTimer {
-    NamedTimer {
-        due,
-        after: 50,
-        call: Blob::from(b"ring"),
-        name: name.to_owned(),
-    }
+    #[serde(default)]
+    later: Later,
 }
 
 #[test]
-fn a_server_may_have_several_timers_and_an_old_node_keeps_them() {
-    let backup = ManyTimers {
-        content: TimedContent::Timed(timer(300, "first"), Blob::from(b"state")),
-        ring: Ring::default(),
-        further: vec![timer(400, "second"), timer(500, "third")],
+fn an_old_node_keeps_the_named_timers_when_it_sets_its_own() {
+    let timer = |due, name: &str| Timer {
+        name: name.into(),
+        ..Timer::new(due, 50, Blob::from(b"ring"))
     };
-    assert_eq!(snapshot::due(&written(&backup)), Some(300));
-    let mut heard: Snapshot = read(&backup);
-    assert_eq!(read::<_, ManyTimers>(&heard), backup);
-    // The old node changes the state.
-    let Content::Timed(_, state) = &mut heard.content else {
-        panic!("a state with a timer, not {heard:?}");
+    let backup = Snapshot {
+        content: Content::State(Blob::from(b"state")),
+        named: vec![timer(400, "first"), timer(500, "second")],
+        ..Snapshot::default()
     };
-    *state = Blob::from(b"another state");
-    let changed: ManyTimers = read(&heard);
-    assert_eq!(changed.further, backup.further);
-
-    let old = Snapshot {
-        content: Content::Timed(Timer::new(300, 50, Blob::from(b"ring")), Blob::EMPTY),
-        ring: Ring::default(),
-        later: Later::default(),
-    };
-    let heard: ManyTimers = read(&old);
-    assert_eq!(
-        heard.content,
-        TimedContent::Timed(timer(300, ""), Blob::EMPTY)
-    );
-    assert_eq!(heard.further, []);
+    let mut heard: OneTimer = read(&backup);
+    heard.content = Content::Timed(timer(450, ""), Blob::from(b"another state"));
+    assert_eq!(snapshot::due(&written(&heard)), Some(400));
+    assert_eq!(read::<_, Snapshot>(&heard).named, backup.named);
 }
 
 /// Parts of two nodes. The first one has begun a frame, as a later release does.

@@ -7,7 +7,7 @@ use crate::error::Crash;
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, Piece};
-use crate::protocol::engine::{Answer, Located, Page, Patch, Report, Request};
+use crate::protocol::engine::{Answer, Located, Page, Patch, Report, Request, Selection};
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
 use crate::protocol::part::requests;
 use crate::protocol::ring::{Ids, RING_LEN, Ring};
@@ -66,6 +66,7 @@ fn request() -> Request {
         once: true,
         again: false,
         span: 300,
+        ..Request::default()
     }
 }
 
@@ -203,6 +204,33 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
                 token,
                 kind: Kind::of("player"),
                 from: 1 << 60,
+                to: None,
+                selection: None,
+            },
+        ),
+        (
+            "ListKeys with a selection",
+            Msg::ListKeys {
+                token,
+                kind: Kind::of("player"),
+                from: 1 << 60,
+                to: Some(1 << 61),
+                selection: Some(Box::new(Selection {
+                    prefix: "a".to_owned(),
+                    after: "ab".to_owned(),
+                    most: Some(300),
+                })),
+            },
+        ),
+        (
+            "Keys with a count",
+            Msg::Keys {
+                token,
+                page: Page {
+                    to: 1 << 61,
+                    keys: vec![key("ac")],
+                    count: Some(300),
+                },
             },
         ),
         (
@@ -212,6 +240,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
                 page: Page {
                     to: u64::MAX,
                     keys: vec![key("a"), key("b")],
+                    count: None,
                 },
             },
         ),
@@ -456,6 +485,15 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
     };
     let (state, none) = (Blob::from(b"state"), Ring::default());
     let timer = Timer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
+    let named = Snapshot {
+        named: vec![Timer {
+            name: "rounds".into(),
+            every: 60_000,
+            late: 1_000,
+            ..timer.clone()
+        }],
+        ..backup(Content::State(state.clone()), &ring)
+    };
     let samples = [
         ("deleted", backup(Content::Nothing, &none)),
         ("a state", backup(Content::State(state.clone()), &none)),
@@ -467,6 +505,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
             "a state and what clients asked",
             backup(Content::State(state), &ring),
         ),
+        ("a timer with a name", named),
     ];
     check_growing("backups", &samples);
 }
@@ -487,10 +526,18 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
             call::of_encoded(RequestId(1 << 100), b"\x01"),
         ),
         ("delete", call::delete()),
-        ("the call of a timer", requests::timer(1_700_000_000_000)),
+        ("the call of a timer", requests::timer(1_700_000_000_000, 0)),
         ("say which version", requests::watch(&node)),
         ("for whom do you wait", question.request()),
         ("a call of which nodes died", condemned),
+        (
+            "a call with its time",
+            Request {
+                made_ms: 1_700_000_000_000,
+                ..call::without_id(b"\x01")
+            },
+        ),
+        ("list the timers", call::timers()),
     ];
     for (name, request) in &samples[..5] {
         assert!(call::Operation::read(request.call()).is_some(), "{name}");

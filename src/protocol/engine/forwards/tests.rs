@@ -39,7 +39,7 @@ fn a_forwarded_request_has_an_id() {
             payload: data("x"),
             again: false,
             once: false,
-            span: 0,
+            ..Request::default()
         },
     );
     let key = part.key.clone();

@@ -15,7 +15,7 @@ fn what_a_leaver_applied_without_an_id_is_unknown() {
             payload: Blob::EMPTY,
             again: false,
             once: false,
-            span: 0,
+            ..Request::default()
         },
     );
     part.ran("one", Some("1"));

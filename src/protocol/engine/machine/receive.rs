@@ -214,12 +214,18 @@ impl Engine {
                 token,
                 kind,
                 from: hash,
+                to,
+                selection,
             } => {
-                if let Some(page) = self.lister().page(leased, kind, hash) {
+                let (hashes, selection) =
+                    (hash..to.unwrap_or(u64::MAX), selection.unwrap_or_default());
+                if let Some(page) = self.lister().page(leased, kind, hashes, &selection) {
                     out.send(from, Msg::Keys { token, page });
                 }
             }
-            Msg::Keys { token, page } => self.lister().listed(from.clone(), token, page, out),
+            Msg::Keys { token, page } => {
+                self.lister().listed(leased, from.clone(), token, page, out)
+            }
             Msg::Erase { key, gen_, ver } => {
                 let key = self.touch(&key, out);
                 self.slots.erase(key, gen_, ver);

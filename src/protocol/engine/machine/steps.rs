@@ -26,7 +26,14 @@ impl Engine {
             } => return self.ask(token, key, request, hint, out),
             Input::Ran { key, gen_, ran } => return self.ran(leased, (&key, gen_), ran, out),
             Input::Message { from, epoch, msg } => self.message(leased, &from, epoch, msg, out),
-            Input::List { token, kind, from } => self.lister().list(leased, token, kind, from, out),
+            Input::List {
+                token,
+                kind,
+                from,
+                selection,
+            } => self
+                .lister()
+                .list(leased, token, kind, from, *selection, out),
             Input::Locate { token, key } => {
                 let key = self.touch(&key, out);
                 self.locator().locate(leased, token, &key, out);

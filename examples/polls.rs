@@ -1,0 +1,266 @@
+//! Polls over HTTP: health, errors as status codes, retries, live results, and a stop in time. The page "Web servers" of the guide has more.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use futures_util::TryStreamExt;
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::{
+    Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status, Stopped,
+};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// A poll ends a day after its last vote.
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+/// How long a request waits for the cluster, and a stop for slow clients.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+struct Poll;
+
+type Votes = BTreeMap<String, u64>;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Vote(String, ReplyTo<Result<u64, Refusal>>),
+    Votes(ReplyTo<Result<Votes, Refusal>>),
+    End,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Refusal {
+    NoSuchPoll,
+    NoSuchChoice,
+}
+
+impl GenServer for Poll {
+    const NAME: &'static str = "poll";
+    type State = Votes;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<Votes, BoxError> {
+        Ok(Votes::new())
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        call: Call,
+        votes: &mut Votes,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            Call::Vote(choice, to) if choice == "yes" || choice == "no" => {
+                let count = votes.entry(choice).or_default();
+                *count += 1;
+                cx.timer("end").after(DAY, Call::End)?;
+                to.reply(&Ok(*count))
+            }
+            Call::Vote(_, to) => to.refuse(Refusal::NoSuchChoice),
+            Call::Votes(to) if votes.is_empty() => to.refuse(Refusal::NoSuchPoll),
+            Call::Votes(to) => to.reply(&Ok(votes.clone())),
+            Call::End => {
+                cx.delete();
+                Ok(Answer::NONE)
+            }
+        }
+    }
+}
+
+/// A status, and the reason.
+struct Problem(u16, String);
+
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Self {
+        Self(error.http_status(), error.to_string())
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NoSuchPoll => Self(404, "nobody has voted here".to_owned()),
+            Refusal::NoSuchChoice => Self(422, "vote yes or no".to_owned()),
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.0).expect("it is a status");
+        let again = (self.0 == 503).then_some([("retry-after", "1")]);
+        (status, again, self.1 + "\n").into_response()
+    }
+}
+
+async fn ready(State(node): State<Node>) -> StatusCode {
+    match node.view().status {
+        Status::Serving | Status::Syncing => StatusCode::OK,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+async fn alive(State(node): State<Node>) {
+    node.respond().await;
+}
+
+async fn vote(
+    State(node): State<Node>,
+    Path((name, choice)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Result<String, Problem> {
+    let mut poll = node.server::<Poll>(&name).retry_for(PATIENCE);
+    if let Some(id) = headers.get("idempotency-key") {
+        poll = poll.with_id(id.as_bytes());
+    }
+    let count = poll.call(|to| Call::Vote(choice, to)).await??;
+    Ok(format!("{count}\n"))
+}
+
+async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<String, Problem> {
+    let votes = node.server::<Poll>(&name).call(Call::Votes).await??;
+    Ok(format!("{votes:?}\n"))
+}
+
+async fn live(State(node): State<Node>, Path(name): Path<String>) -> impl IntoResponse {
+    let answers = node.server::<Poll>(&name).follow(Call::Votes);
+    let texts = answers.map_ok(|votes| format!("{:?}", votes.unwrap_or_default()));
+    Sse::new(texts.map_ok(|text| Event::default().data(text))).keep_alive(KeepAlive::new())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Wanted {
+    prefix: String,
+    after: String,
+}
+
+async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<String, Problem> {
+    let names = node.names::<Poll>(&wanted.prefix);
+    let page = names.page(&wanted.after, 100).await?;
+    Ok(page.into_iter().map(|name| name + "\n").collect())
+}
+
+/// Answers HTTP until the node has stopped, and the last answers are out.
+async fn serve(node: Node, listener: TcpListener) -> Result<(), BoxError> {
+    let routes = Router::new()
+        .route("/healthz", get(alive))
+        .route("/readyz", get(ready))
+        .route("/", get(list))
+        .route("/polls/{name}", get(show))
+        .route("/polls/{name}/live", get(live))
+        .route("/polls/{name}/votes/{choice}", post(vote))
+        .with_state(node.clone());
+    let stopped = node.stopped();
+    let web = axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
+    tokio::select! {
+        served = web => served?,
+        () = async { node.stopped().await; tokio::time::sleep(PATIENCE).await } => {}
+    }
+    match node.stopped().await {
+        Stopped::Left(handed_over) => Ok(handed_over?),
+        failed => Err(failed.into()),
+    }
+}
+
+/// The arguments are ports: this node's, and then those of the other nodes.
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    let mut ports = std::env::args().skip(1);
+    let port: u16 = ports.next().map_or(Ok(8201), |port| port.parse())?;
+    let listener = TcpListener::bind(("127.0.0.1", port)).await?;
+    let mut config = Config::new(format!("polls{port}"));
+    config.connect = ports.map(|port| format!("polls{port}")).collect();
+    let builder = match config.connect.is_empty() {
+        true => Node::builder(config).solo(),
+        false => Node::builder(config),
+    };
+    let node = builder.register(Poll).start().await?;
+    for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
+        let (mut signal, node) = (signal(kind)?, node.clone());
+        tokio::spawn(async move {
+            signal.recv().await;
+            node.leave().await
+        });
+    }
+    serve(node, listener).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpStream;
+    use tokio::task::JoinHandle;
+
+    use super::*;
+
+    type Res<T = ()> = Result<T, BoxError>;
+
+    async fn start() -> Res<(Node, SocketAddr, JoinHandle<Res>)> {
+        let node = Node::builder("test").register(Poll).solo().start().await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        Ok((
+            node.clone(),
+            listener.local_addr()?,
+            tokio::spawn(serve(node, listener)),
+        ))
+    }
+
+    async fn send(to: SocketAddr, request: &str, id: u8) -> Res<BufReader<TcpStream>> {
+        let mut socket = TcpStream::connect(to).await?;
+        let request =
+            format!("{request} HTTP/1.1\r\nconnection: close\r\nidempotency-key: {id}\r\n\r\n");
+        socket.write_all(request.as_bytes()).await?;
+        Ok(BufReader::new(socket))
+    }
+
+    #[tokio::test]
+    async fn a_vote_counts_once_and_each_problem_has_its_status() -> Res {
+        let (_node, addr, _) = start().await?;
+        for (request, id, status, body) in [
+            ("GET /healthz", 0, "200", ""),
+            ("GET /readyz", 0, "200", ""),
+            ("POST /polls/tea/votes/yes", 1, "200", "1"),
+            ("POST /polls/tea/votes/yes", 1, "200", "1"),
+            ("POST /polls/tea/votes/yes", 2, "200", "2"),
+            ("POST /polls/tax/votes/perhaps", 3, "422", "vote yes or no"),
+            ("GET /polls/tax", 0, "404", "nobody has voted here"),
+            (
+                "GET /polls/%0A",
+                0,
+                "400",
+                "bad name: it has control characters; leave them out",
+            ),
+            ("GET /?prefix=t", 0, "200", "tea"),
+        ] {
+            let mut answer = String::new();
+            let mut socket = send(addr, request, id).await?;
+            tokio::time::timeout(12 * PATIENCE, socket.read_to_string(&mut answer)).await??;
+            let (head, rest) = answer.split_once("\r\n\r\n").ok_or("no head")?;
+            assert_eq!((&head[9..12], rest.trim()), (status, body), "{request}");
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_live_list_tells_of_a_vote_and_does_not_hold_up_the_stop() -> Res {
+        let (node, addr, served) = start().await?;
+        let mut live = send(addr, "GET /polls/tea/live", 0).await?.lines();
+        while live.next_line().await?.ok_or("no list")? != "data: {}" {}
+        let _voter = send(addr, "POST /polls/tea/votes/no", 1).await?;
+        while live.next_line().await?.ok_or("no vote")? != r#"data: {"no": 1}"# {}
+        node.leave().await?;
+        assert_eq!(ready(State(node)).await, StatusCode::SERVICE_UNAVAILABLE);
+        // The last chunk.
+        while live.next_line().await?.ok_or("it was cut off")? != "0" {}
+        served.await?
+    }
+}

@@ -1,0 +1,35 @@
+//! The answer to the question for a server's timers. It leaves their calls out, which may be large or secret.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::clock;
+use crate::info::TimerInfo;
+use crate::protocol::snapshot::Timer;
+
+/// A timer as it travels, with the names of these fields.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ListedTimer {
+    name: String,
+    due_ms: u64,
+    every_ms: u64,
+}
+
+impl ListedTimer {
+    pub(crate) fn of(timer: &Timer) -> Self {
+        Self {
+            name: timer.name.to_string(),
+            due_ms: timer.time(),
+            every_ms: timer.every,
+        }
+    }
+
+    pub(crate) fn info(self) -> TimerInfo {
+        TimerInfo {
+            name: self.name,
+            due: clock::from_ms(self.due_ms),
+            every: (self.every_ms > 0).then(|| Duration::from_millis(self.every_ms)),
+        }
+    }
+}

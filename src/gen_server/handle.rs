@@ -1,0 +1,401 @@
+//! The handle by which clients and handlers call a server.
+
+use std::fmt;
+use std::hash::Hash;
+use std::marker::PhantomData;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use serde::de::DeserializeOwned;
+use siphasher::sip128::{Hasher128, SipHasher13};
+use smol_str::SmolStr;
+
+use crate::call::{self, CallId, Calls, Handler, ListedTimer};
+use crate::clock;
+use crate::encoding;
+use crate::error::CallError;
+use crate::info::TimerInfo;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::part::Cast;
+use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
+
+use super::tries::{self, RETRIES_MAX, Tries};
+use super::{Context, GenServer, ReplyTo};
+
+/// One server, wherever it lives. To make this handle costs nothing: nobody is asked. It does not keep its node running.
+pub struct Server<G> {
+    pub(super) calls: Arc<dyn Calls>,
+    name: SmolStr,
+    /// The id of the client, if it gave one.
+    once: Option<Arc<Tries>>,
+    /// For how long a call is tried again.
+    retries: Option<Duration>,
+    patience: Option<Duration>,
+    /// The handler that made this handle.
+    handler: Option<Arc<Handler>>,
+    of: PhantomData<fn(G)>,
+}
+
+impl<G: GenServer> Context<G> {
+    /// Another server, or one of another kind.
+    ///
+    /// A [`call`](Server::call) leaves when the state that this handler began with is backed up, and does not wait for its end: if the
+    /// handler then fails, the call was carried out all the same. So what must happen in both
+    /// servers or in none is first noted here, and delivered [later](crate::guide::other_servers#what-must-arrive). A call that comes
+    /// back to a server that waits for it fails with [`CallError::Loop`]. A [`cast`](Server::cast) leaves when the state after this
+    /// call is backed up, and does not leave if the handler fails.
+    pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
+        let handler = self.handler.get_or_init(|| {
+            let mut waiting = self.waiting.clone();
+            waiting.push(self.key.hash());
+            let mut before = self.version;
+            before.number = before.number.saturating_sub(1);
+            Handler::new((self.key.clone(), before), waiting)
+        });
+        Server {
+            handler: Some(Arc::clone(handler)),
+            ..Server::new(self.calls(), key)
+        }
+    }
+}
+
+impl<G: GenServer> Server<G> {
+    pub(crate) fn new(calls: &Arc<dyn Calls>, name: &str) -> Self {
+        Self {
+            calls: Arc::clone(calls),
+            name: name.into(),
+            once: None,
+            retries: None,
+            patience: None,
+            handler: None,
+            of: PhantomData,
+        }
+    }
+
+    /// Calls the server, and waits for its answer. The node that is asked first creates a server that does not exist.
+    ///
+    /// ```no_run
+    /// # use serde::{Deserialize, Serialize};
+    /// # use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+    /// # struct Player;
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Call { Reward(i64, ReplyTo<i64>), Points(ReplyTo<i64>) }
+    /// # impl GenServer for Player {
+    /// #     const NAME: &'static str = "player";
+    /// #     type State = i64;
+    /// #     type Call = Call;
+    /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
+    /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64) -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+    /// # }
+    /// # async fn run(node: Node) -> Result<(), CallError> {
+    /// let alice = node.server::<Player>("alice");
+    /// let points = alice.call(|to| Call::Reward(5, to)).await?;
+    /// assert_eq!(alice.call(Call::Points).await?, points);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If you drop the future, the call goes on. Await it in the runtime in which the node was started: the handler may run in the
+    /// caller's task, and the tasks that it spawns end with that runtime.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        ask: impl FnOnce(ReplyTo<T>) -> G::Call,
+    ) -> Result<T, CallError> {
+        let request = self.request(|id, waiting| {
+            let call = ask(ReplyTo::NOBODY);
+            let request = call::request(id, waiting, &call)?;
+            call::checked(request, &call)
+        });
+        self.answer(request).await
+    }
+
+    /// Deletes the server with its state and all its backups. Returns false if there is none. Calls that wait for it, and later ones,
+    /// begin a new one.
+    ///
+    /// If the outcome may be unknown, delete with an id, as you would [call](Self::with_id): a first try that comes late could delete
+    /// what was written since.
+    ///
+    /// ```no_run
+    /// # use statekeeper::{CallError, GenServer, Node};
+    /// # async fn end<Session: GenServer>(node: Node, number: u64) -> Result<(), CallError> {
+    /// let session = node.server::<Session>("ann").with_id(("logout", number));
+    /// let existed = session.delete().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn delete(&self) -> Result<bool, CallError> {
+        let request = self.request(|id, waiting| Ok(call::asked_by(&call::delete(), id, waiting)));
+        self.answer(request).await
+    }
+
+    /// Sends a call that nobody waits for. It is carried out once, or not at all: not if this node or the server's is lost, or
+    /// too many calls wait on one of them, or the server that casts moves before its change is backed up.
+    ///
+    /// # Errors
+    /// See [`CallError`]. The call was not sent.
+    pub fn cast(&self, call: G::Call) -> Result<(), CallError> {
+        let key = self.key()?;
+        let request = call::request(self.id(), &[], &call)
+            .and_then(|request| call::checked(request, &call))
+            .map_err(CallError::Codec)?;
+        let cast = Cast {
+            key: key.to_key(),
+            request: self.dated(request, None),
+        };
+        let cast = match &self.handler {
+            Some(handler) => handler.keep(cast),
+            None => Some(cast),
+        };
+        match cast {
+            Some(Cast { request, .. }) => self.calls.ask(key, request, None).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// The timers of the server, the next one first. A server that does not exist has none, and is not created.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn timers(&self) -> Result<Vec<TimerInfo>, CallError> {
+        let server = self.for_reads();
+        let request =
+            server.request(|id, waiting| Ok(call::asked_by(&call::timers(), id, waiting)));
+        let timers: Vec<ListedTimer> = server.answer(request).await?;
+        Ok(timers.into_iter().map(ListedTimer::info).collect())
+    }
+
+    /// Calls and deletions through the result are tried again until the server answers, for `time` at most, and are carried out once.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use statekeeper::{CallError, GenServer, Node, ReplyTo};
+    /// # struct Buy(u32, ReplyTo<u32>);
+    /// # async fn run<Shop: GenServer<Call = Buy>>(node: Node) -> Result<(), CallError> {
+    /// let shop = node.server::<Shop>("books").retry_for(Duration::from_secs(10));
+    /// shop.call(|to| Buy(3, to)).await?;
+    /// shop.call(|to| Buy(3, to)).await?; // three more
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Each call gets a new id, which all its tries share. If your own client may ask again, or if you call from a handler, which may run
+    /// again, give the id yourself: [`with_id`](Self::with_id). See [retries](crate::guide::retries).
+    ///
+    /// Each [temporary](CallError::is_temporary) error leads to another try, after a pause that grows from 10 ms to a second. The tries
+    /// end when this node begins to leave, and after four minutes, since ids count for five. The error's [outcome](CallError::outcome) is
+    /// then that of all tries together. In a handler, [`CallError::Loop`] ends them, too.
+    ///
+    /// A server remembers its latest 15,000 ids, and carries a later try out again. So give less `time` than the busiest server needs for
+    /// as many calls with ids: 15 seconds at 1,000 a second.
+    #[must_use]
+    pub fn retry_for(self, time: Duration) -> Self {
+        let retries = Some(time.min(RETRIES_MAX));
+        Self { retries, ..self }
+    }
+
+    /// Calls through the result are carried out once, however often and on whatever node they are tried with the same `id`. A
+    /// retry gets the answer, or the report of the failure, of the first try.
+    ///
+    /// An id names an attempt, not a thing: who wants the same thing again needs a new id, or gets the old answer. So make the id
+    /// when the client decides, from the number of his order for example, and keep it until he has an answer.
+    ///
+    /// ```no_run
+    /// # use statekeeper::{GenServer, Node};
+    /// # fn run<Hall: GenServer>(node: Node, order: u64) {
+    /// let hall = node.server::<Hall>("opera").with_id(("order", order));
+    /// # }
+    /// ```
+    ///
+    /// An id counts for five minutes, also if the server is deleted meanwhile. A server remembers its latest 15,000 ids: fifty calls a
+    /// second. A try that comes later is carried out again. The server keeps its latest 32 answers, and of those above 64 KiB
+    /// only the latest. A retry whose answer is forgotten fails with [`CallError::Answer`], which says that the call was carried out.
+    ///
+    /// After a try with an unknown outcome, a retry through the same handle, or a clone of it, that does not reach the server fails with
+    /// [`CallError::Lost`], since the first try may have counted.
+    #[must_use]
+    pub fn with_id(self, id: impl Into<CallId>) -> Self {
+        self.under(id.into().into())
+    }
+
+    /// Like [`with_id`](Self::with_id), for any value that has a hash. Use this only for retries on the same node: the hash of a value
+    /// can differ between nodes that other compilers built, and between types of numbers.
+    #[must_use]
+    pub fn once(self, id: impl Hash) -> Self {
+        let mut hasher = SipHasher13::new();
+        id.hash(&mut hasher);
+        self.under(RequestId(hasher.finish128().as_u128()))
+    }
+
+    fn under(self, id: RequestId) -> Self {
+        let once = Some(Arc::new(Tries::new(id)));
+        Self { once, ..self }
+    }
+
+    /// How long calls through the result wait for their answers, instead of
+    /// [`Config::call_timeout`](crate::config::Config::call_timeout).
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        let patience = Some(timeout);
+        Self { patience, ..self }
+    }
+
+    fn id(&self) -> Option<RequestId> {
+        self.once.as_ref().map(|once| once.id)
+    }
+
+    /// The same server, without ids: a read under an id would make a new version, or get an old answer.
+    pub(super) fn for_reads(&self) -> Self {
+        Self {
+            once: None,
+            retries: None,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn key(&self) -> Result<KeyRef<'_>, CallError> {
+        Key::check(&self.name).map_err(CallError::Key)?;
+        Ok(KeyRef::new(Kind::of(G::NAME), &self.name))
+    }
+
+    /// Makes a request. `request` gets the id, and the servers that wait for the answer.
+    fn request(
+        &self,
+        request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,
+    ) -> Result<(KeyRef<'_>, Request), CallError> {
+        let key = self.key()?;
+        let running = call::running();
+        let waiting = self.handler.as_deref().map(Handler::waiting);
+        let waiting = waiting.unwrap_or(running.as_slice());
+        if waiting.contains(&key.hash()) {
+            return Err(CallError::Loop);
+        }
+        let id = self
+            .id()
+            .or_else(|| self.retries.map(|_| RequestId(self.calls.random())));
+        let request = request(id, waiting).map_err(CallError::Codec)?;
+        Ok((key, request))
+    }
+
+    /// Sends a request, and waits for the outcome.
+    async fn answer<T: DeserializeOwned>(
+        &self,
+        request: Result<(KeyRef<'_>, Request), CallError>,
+    ) -> Result<T, CallError> {
+        let tries = self.once.as_deref();
+        let answer = match (request, self.retries) {
+            (Ok((key, request)), None) => {
+                self.try_once(key, self.dated(request, tries), tries).await
+            }
+            (Ok((key, request)), Some(time)) => Box::pin(self.try_for(key, request, time)).await,
+            (Err(error), _) => Err(match tries {
+                Some(tries) => tries.failed(error, false, 0),
+                None => error,
+            }),
+        };
+        if let (Err(error), Some(handler)) = (&answer, &self.handler) {
+            handler.note_failure(error);
+        }
+        encoding::read(call::read_outcome(&answer?)?).map_err(CallError::Answer)
+    }
+
+    /// Whether another try can help. A handler in a circle must end, so that the others of the circle can go on.
+    fn may_pass(&self, error: &CallError) -> bool {
+        let is_in_circle = *error == CallError::Loop && call::running().is_some();
+        error.is_temporary() && !is_in_circle && !self.calls.has_left()
+    }
+
+    /// Tries until another try cannot help, or the time is over.
+    async fn try_for(
+        &self,
+        key: KeyRef<'_>,
+        request: Request,
+        time: Duration,
+    ) -> Result<Blob, CallError> {
+        let own = Tries::new(request.ids().once.expect("retries have an id"));
+        let tries = self.once.as_deref().unwrap_or(&own);
+        let (mut over, mut pauses) = (self.calls.sleep(time), 0);
+        loop {
+            let request = self.dated(request.clone(), Some(tries));
+            let made_ms = request.made_ms;
+            let tried = pin!(self.try_once(key, request, Some(tries)));
+            let error = match select(tried, &mut over).await {
+                Either::Left((Err(error), _)) if self.may_pass(&error) => error,
+                Either::Left((known, _)) => return known,
+                Either::Right(_) => {
+                    let timeout_ms = clock::ms_of(time);
+                    return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
+                }
+            };
+            let pause = self.calls.sleep(tries::pause(pauses, self.calls.random()));
+            if let Either::Left(_) = select(&mut over, pause).await {
+                return Err(error);
+            }
+            pauses += 1;
+        }
+    }
+
+    /// Gives a request the time that its handler will see.
+    fn dated(&self, request: Request, tries: Option<&Tries>) -> Request {
+        let now_ms = self.calls.now_ms();
+        let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
+        Request { made_ms, ..request }
+    }
+
+    /// Makes one try. Returns an outcome that has an answer.
+    async fn try_once(
+        &self,
+        key: KeyRef<'_>,
+        request: Request,
+        tries: Option<&Tries>,
+    ) -> Result<Blob, CallError> {
+        let made_ms = request.made_ms;
+        let outcome = self.send(key, request).await;
+        let by_server = outcome.is_ok();
+        let answered =
+            outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
+        let Some(tries) = tries else { return answered };
+        answered
+            .inspect(|_| tries.answered())
+            .map_err(|error| tries.failed(error, by_server, made_ms))
+    }
+
+    async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
+        if let Some(handler) = &self.handler {
+            let backed_up = handler.backed_up(&*self.calls, self.patience);
+            Box::pin(backed_up).await?;
+        }
+        let asked = self.calls.ask(key, request, self.patience)?;
+        asked.outcome().await
+    }
+}
+
+impl<G> Clone for Server<G> {
+    fn clone(&self) -> Self {
+        Self {
+            calls: Arc::clone(&self.calls),
+            name: self.name.clone(),
+            once: self.once.clone(),
+            retries: self.retries,
+            patience: self.patience,
+            handler: self.handler.clone(),
+            of: PhantomData,
+        }
+    }
+}
+
+impl<G> fmt::Debug for Server<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}

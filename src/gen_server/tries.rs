@@ -1,0 +1,93 @@
+//! Several tries of one call: what they know of each other, and the pauses between them.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use crate::error::{CallError, Outcome};
+use crate::protocol::ring::REMEMBERED_MS;
+use crate::protocol::types::RequestId;
+
+/// The longest time of retries. The last try has a minute to reach a server that still knows the id.
+pub(super) const RETRIES_MAX: Duration = Duration::from_millis(REMEMBERED_MS - 60_000);
+
+const PAUSE_FIRST_MS: u64 = 10;
+const PAUSE_MAX_MS: u64 = 1_000;
+
+/// The tries under one id of a client.
+pub(super) struct Tries {
+    pub(super) id: RequestId,
+    /// Whether some try may have been carried out.
+    is_open: AtomicBool,
+    /// The time that a handler may have seen. 0 if no try has reached one.
+    made_ms: AtomicU64,
+}
+
+impl Tries {
+    pub(super) fn new(id: RequestId) -> Self {
+        Self {
+            id,
+            is_open: AtomicBool::new(false),
+            made_ms: AtomicU64::new(0),
+        }
+    }
+
+    /// The time for the next try: the one that a handler may have seen, as long as the id counts.
+    pub(super) fn time(&self, now_ms: u64) -> u64 {
+        let made_ms = self.made_ms.load(Relaxed);
+        match made_ms > 0 && now_ms.abs_diff(made_ms) < REMEMBERED_MS {
+            true => made_ms,
+            false => now_ms,
+        }
+    }
+
+    pub(super) fn answered(&self) {
+        self.is_open.store(false, Relaxed);
+    }
+
+    /// Notes the error of a try, and returns what the client hears. If an earlier try may have been carried out, only the server's own
+    /// last word tells more. `by_server`: the error is an outcome.
+    pub(super) fn failed(&self, error: CallError, by_server: bool, made_ms: u64) -> CallError {
+        let is_unknown = error.outcome() == Outcome::Unknown;
+        if is_unknown || by_server {
+            self.made_ms.store(made_ms, Relaxed);
+        }
+        if is_unknown || by_server && !error.is_temporary() {
+            self.is_open.store(is_unknown, Relaxed);
+        } else if self.is_open.load(Relaxed) {
+            return CallError::Lost;
+        }
+        error
+    }
+}
+
+/// The pause after so many earlier ones. It doubles up to a limit. Half of it is left to chance, so that clients do not return together.
+pub(super) fn pause(before: u32, random: u128) -> Duration {
+    let half = PAUSE_FIRST_MS
+        .saturating_mul(2_u64.saturating_pow(before))
+        .min(PAUSE_MAX_MS)
+        / 2;
+    Duration::from_millis(half + random as u64 % half)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tries_share_the_time_that_a_handler_may_have_seen() {
+        let tries = Tries::new(RequestId(1));
+        assert_eq!(tries.failed(CallError::Alone, false, 10), CallError::Alone);
+        assert_eq!(tries.time(20), 20);
+        tries.failed(CallError::Lost, false, 20);
+        assert_eq!(tries.failed(CallError::Alone, false, 20), CallError::Lost);
+        assert_eq!(tries.time(30), 20);
+        assert_eq!(tries.time(20 + REMEMBERED_MS), 20 + REMEMBERED_MS);
+    }
+
+    #[test]
+    fn pauses_grow_up_to_a_second() {
+        let shortest = [0, 1, 2, 7, u32::MAX].map(|before| pause(before, 0).as_millis());
+        assert_eq!(shortest, [5, 10, 20, 500, 500]);
+        assert_eq!(pause(u32::MAX, 999).as_millis(), 999);
+    }
+}

@@ -1,0 +1,160 @@
+//! The names of a cluster's servers: all, by prefix, page by page, or only their number.
+
+use std::fmt;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+
+use crate::actors::shared::Shared;
+use crate::error::CallError;
+use crate::gen_server::GenServer;
+use crate::protocol::PARTS;
+use crate::protocol::engine::{Page, Selection};
+use crate::protocol::types::{Key, Kind};
+
+use super::Node;
+
+/// The names of the servers of one kind that begin with a prefix: see [`Node::names`].
+///
+/// No state is read, and no server wakes. A server that exists all the time counts once, whichever nodes are lost meanwhile. There is
+/// no index: for each question, each node looks at all its names, a few thousand at a time, and sends the wanted ones.
+///
+/// # Errors
+/// [`CallError::Key`] if a prefix or a name is longer than 255 bytes, or has control characters. All other errors are
+/// [temporary](CallError::is_temporary).
+#[derive(Clone)]
+pub struct Names {
+    shared: Arc<Shared>,
+    kind: Kind,
+    prefix: String,
+}
+
+impl Node {
+    /// The servers of the kind `G` in the cluster whose names begin with `prefix`, those at rest too. With `""`, all of them.
+    ///
+    /// ```no_run
+    /// # use statekeeper::{CallError, GenServer, Node};
+    /// # async fn run<Session: GenServer>(node: Node) -> Result<(), CallError> {
+    /// let of_ann = node.names::<Session>("ann:");
+    /// println!("{} sessions", of_ann.count().await?);
+    /// let first = of_ann.page("", 50).await?;
+    /// if let Some(last) = first.last() {
+    ///     let second = of_ann.page(last, 50).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn names<G: GenServer>(&self, prefix: &str) -> Names {
+        Names {
+            shared: Arc::clone(&self.shared),
+            kind: Kind::of(G::NAME),
+            prefix: prefix.to_owned(),
+        }
+    }
+
+    /// The names of all servers of the kind `G` in the cluster, those at rest too, in no order. One that exists all the time is in
+    /// this stream once. The example needs the crate `futures-util`.
+    ///
+    /// ```no_run
+    /// use futures_util::TryStreamExt;
+    /// # use statekeeper::{CallError, GenServer, Node};
+    ///
+    /// # async fn run<Room: GenServer>(node: Node) -> Result<(), CallError> {
+    /// let mut rooms = node.keys::<Room>();
+    /// while let Some(name) = rooms.try_next().await? {
+    ///     println!("{name}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`CallError`]. The stream ends after an error.
+    pub fn keys<G: GenServer>(&self) -> BoxStream<'static, Result<String, CallError>> {
+        self.names::<G>("").stream()
+    }
+}
+
+impl Names {
+    /// How many there are. No name travels for that.
+    pub async fn count(&self) -> Result<u64, CallError> {
+        Ok(self.first("", 0).await?.count.unwrap_or(0))
+    }
+
+    /// The first `limit` names after `after`, sorted by their bytes. Begin with `""`, and go on with the last name of the page before,
+    /// on any node. A page with fewer names is the last one. To go through all names, [`stream`](Self::stream) is much cheaper.
+    pub async fn page(&self, after: &str, limit: usize) -> Result<Vec<String>, CallError> {
+        let mut names: Vec<String> = names_of(self.first(after, limit).await?).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// All of them, in no order. The stream ends after an error.
+    pub fn stream(&self) -> BoxStream<'static, Result<String, CallError>> {
+        let ranges = self.ranges(self.selection("", None));
+        ranges
+            .map_ok(|page| stream::iter(names_of(page).map(Ok)))
+            .try_flatten()
+            .boxed()
+    }
+
+    async fn first(&self, after: &str, most: usize) -> Result<Page, CallError> {
+        let selection = self.selection(after, Some(most as u64));
+        let join = |all, page| ready(Ok(selection.join(page, all)));
+        self.ranges(selection.clone())
+            .try_fold(Page::default(), join)
+            .await
+    }
+
+    fn selection(&self, after: &str, most: Option<u64>) -> Selection {
+        Selection {
+            prefix: self.prefix.clone(),
+            after: after.to_owned(),
+            most,
+        }
+    }
+
+    /// Asks for each range of hashes of each part, one after the other.
+    fn ranges(&self, selection: Selection) -> BoxStream<'static, Result<Page, CallError>> {
+        let check = |text: &str| {
+            if text.is_empty() {
+                Ok(())
+            } else {
+                Key::check(text)
+            }
+        };
+        if let Err(reason) = check(&selection.prefix).and(check(&selection.after)) {
+            return stream::iter([Err(CallError::Key(reason))]).boxed();
+        }
+        let (shared, kind) = (Arc::clone(&self.shared), self.kind);
+        let ranges = stream::try_unfold((0, 0), move |(part, from)| {
+            let (shared, selection) = (Arc::clone(&shared), selection.clone());
+            async move {
+                if part == PARTS {
+                    return Ok(None);
+                }
+                let page = shared.keys(part, kind, from, selection).await?;
+                let next = match page.to {
+                    u64::MAX => (part + 1, 0),
+                    to => (part, to),
+                };
+                Ok(Some((page, next)))
+            }
+        });
+        ranges.boxed()
+    }
+}
+
+impl fmt::Debug for Names {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Names")
+            .field("prefix", &self.prefix)
+            .finish_non_exhaustive()
+    }
+}
+
+fn names_of(page: Page) -> impl Iterator<Item = String> {
+    page.keys.into_iter().map(|key| key.name().to_owned())
+}

@@ -1,0 +1,217 @@
+//! The timers of one server, the next one first. They are part of its backup.
+//!
+//! Rule: **Schedule** (casts and timers).
+//!
+//! No two timers are due in one millisecond, so a request names the timer that it rings by its time. The version that has the changes of the
+//! call also ends the timer, or moves it to its next round. So further requests for it ring nothing, however many the home has sent, and
+//! each round changes the state once. The next round does not depend on the handler, and so survives its failure.
+//!
+//! No timer holds up the others. One that must ring again goes behind those that are due. A new one is never due in the past: it would
+//! overtake them, and `engine/timers.rs` would suspect it of losses from before its time.
+//!
+//! This file touches nothing else. All times are milliseconds since 1970.
+
+use std::collections::BTreeMap;
+
+use smol_str::SmolStr;
+
+use super::super::ring::REMEMBERED_MS;
+use super::super::snapshot::Timer;
+
+/// The most timers with names that a server can have: see [`Context::timer`](crate::Context::timer).
+pub const TIMERS_MAX: usize = 1_000;
+
+/// For how long a timer rings again if its handler could not reach another server. The ids of the handler's calls count as long.
+const RINGS_MS: u64 = REMEMBERED_MS;
+
+/// By how much a timer is put off.
+const PUT_OFF_MS: u64 = 1_000;
+
+/// If a timer is so much further away than it was asked for, a wrong clock has set it.
+const WRONG_MS: u64 = 60_000;
+
+/// The most bytes that the numbers and lengths of an encoded timer take.
+const TIMER_BYTES: usize = 56;
+
+/// What a handler does to one timer of its server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TimerChange {
+    /// The handler sets this timer, in place of one with the same name.
+    Set(Timer),
+    /// The handler ends the timer of this name.
+    Cancel(SmolStr),
+}
+
+/// What became of the call of the first timer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Rung {
+    /// No handler got it, since this release cannot read the call or the state. The timer stays for one that can.
+    Unread,
+    /// The handler got it, and has succeeded or failed.
+    Handled,
+    /// The handler could not reach another server.
+    Unfinished,
+    /// Nodes died with it. The timer ends, also a repeated one.
+    Condemned,
+}
+
+/// The timers of one server, by the time at which they are due. No two have one name.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Schedule(Vec<Timer>);
+
+impl Schedule {
+    /// The timers of a snapshot.
+    pub(super) fn new(unnamed: Option<Timer>, named: Vec<Timer>) -> Self {
+        let mut schedule = Self(named);
+        schedule.0.extend(unnamed);
+        // The times stay as the home sees them.
+        schedule.0.sort_by_key(|timer| timer.due);
+        schedule.0.shrink_to_fit();
+        schedule
+    }
+
+    pub(super) fn all(&self) -> &[Timer] {
+        &self.0
+    }
+
+    pub(super) fn unnamed(&self) -> Option<&Timer> {
+        self.0.iter().find(|timer| timer.name.is_empty())
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = &Timer> {
+        self.0.iter().filter(|timer| !timer.name.is_empty())
+    }
+
+    /// The first timer, if a request for the time `due`, made at `now`, rings it. A home of 0.2.2 knows only the timer without a name, and
+    /// sends its own time as `due`. So any later time rings that timer.
+    pub(super) fn meant(&self, due: u64, now: u64) -> Option<&Timer> {
+        let first = self.0.first()?;
+        (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
+    }
+
+    /// How many bytes the timers take in a backup, at most.
+    pub(super) fn weight(&self) -> usize {
+        let weight = |it: &Timer| TIMER_BYTES + it.name.len() + it.call.len() + it.later.len();
+        self.0.iter().map(weight).sum()
+    }
+
+    /// The schedule after a request, which may have rung the first timer.
+    ///
+    /// # Errors
+    /// The handler has set too many timers.
+    pub(super) fn after(
+        &self,
+        rung: Option<Rung>,
+        changes: Vec<TimerChange>,
+        now: u64,
+    ) -> Result<Self, String> {
+        let mut next = self.clone();
+        if let Some(rung) = rung {
+            next.ring(rung, now);
+        }
+        next.change(changes, now);
+        // A later release may allow more.
+        let count = next.named().count();
+        if count > TIMERS_MAX.max(self.named().count()) {
+            return Err(format!(
+                "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more servers"
+            ));
+        }
+        next.tidy();
+        Ok(next)
+    }
+
+    fn ring(&mut self, rung: Rung, now: u64) {
+        let (mut timer, soon) = (self.0.remove(0), now.saturating_add(PUT_OFF_MS));
+        let stays = match rung {
+            Rung::Unread => true,
+            Rung::Unfinished => may_ring_again(&timer, now),
+            Rung::Handled | Rung::Condemned => false,
+        };
+        // `engine/timers.rs` sees only the first timer, and would never find these.
+        self.0.iter_mut().for_each(|other| wait_anew(other, now));
+        if stays {
+            // An only timer needs no new version: its home rings it again in a moment.
+            if !self.0.is_empty() {
+                put_off(&mut timer, soon);
+            }
+            self.0.push(timer);
+        } else if rung == Rung::Condemned {
+            // They were due when the nodes died, but nobody had their calls.
+            self.0.iter_mut().for_each(|other| put_off(other, soon));
+        } else if timer.every > 0 {
+            (timer.due, timer.late) = (timer.time().saturating_add(timer.every), 0);
+            timer.after = timer.every;
+            catch_up(&mut timer, now.saturating_add(1));
+            wait_anew(&mut timer, now);
+            self.0.push(timer);
+        }
+    }
+
+    /// Of the changes to one name, the last one counts.
+    fn change(&mut self, changes: Vec<TimerChange>, now: u64) {
+        let mut last = BTreeMap::new();
+        for change in changes {
+            match change {
+                TimerChange::Set(timer) => last.insert(timer.name.clone(), Some(timer)),
+                TimerChange::Cancel(name) => last.insert(name, None),
+            };
+        }
+        self.0.retain(|timer| !last.contains_key(&timer.name));
+        let mut new: Vec<Timer> = last.into_values().flatten().collect();
+        // Those that are late keep their order.
+        new.sort_by_key(|timer| timer.due);
+        for mut timer in new {
+            catch_up(&mut timer, now);
+            self.0.push(timer);
+        }
+    }
+
+    /// Sorts the timers, and gives each a millisecond of its own.
+    fn tidy(&mut self) {
+        self.0.sort_by_key(|timer| (timer.due, timer.time()));
+        let mut free = 0;
+        for timer in &mut self.0 {
+            put_off(timer, free);
+            free = timer.due.saturating_add(1);
+        }
+        // Most servers have one, and should not keep room for four.
+        self.0.shrink_to_fit();
+    }
+}
+
+/// Whether there is time for another try: before the ids of the handler's calls are forgotten, and before the next round.
+fn may_ring_again(timer: &Timer, now: u64) -> bool {
+    let age = now.saturating_sub(timer.time());
+    age < RINGS_MS && (timer.every == 0 || age + PUT_OFF_MS < timer.every)
+}
+
+/// Has a timer ring at `earliest` or later. Its handler sees the same time as before.
+fn put_off(timer: &mut Timer, earliest: u64) {
+    let due = timer.due.max(earliest);
+    (timer.due, timer.late) = (due, due - timer.time());
+}
+
+/// Moves a timer out of the past: to `now`, or to its first round from then on.
+fn catch_up(timer: &mut Timer, now: u64) {
+    let (behind, step) = (now.saturating_sub(timer.due), timer.every.max(1));
+    timer.due = timer
+        .due
+        .saturating_add(behind.div_ceil(step).saturating_mul(step));
+    if behind > 0 {
+        timer.after = timer.every;
+    }
+}
+
+/// Begins the wait anew if a wrong clock has set the timer. Rounds stay in step.
+fn wait_anew(timer: &mut Timer, now: u64) {
+    let longest = now.saturating_add(timer.after);
+    if timer.due > longest.saturating_add(WRONG_MS) {
+        let step = timer.every.max(1);
+        let ahead = timer.time().saturating_sub(longest).div_ceil(step);
+        (timer.due, timer.late) = (timer.time().saturating_sub(ahead.saturating_mul(step)), 0);
+    }
+}
+
+#[cfg(test)]
+mod tests;

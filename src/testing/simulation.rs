@@ -1,0 +1,238 @@
+//! A test of a whole program in the simulated world: what the user writes against.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::ops::Range;
+use std::pin::{Pin, pin};
+use std::rc::Weak;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
+use tokio::sync::oneshot;
+
+use crate::actors::contain::contained;
+use crate::actors::server::Hosting;
+use crate::call::Calls;
+use crate::clock;
+use crate::error::CallError;
+use crate::gen_server::handle::Server;
+use crate::gen_server::{BoxError, GenServer};
+use crate::protocol::defect::Planted;
+
+use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World};
+
+/// Runs a test of your servers in a simulated cluster, once for each seed. The servers call each other, cast and set timers, while nodes
+/// are lost and cut off, servers are killed in the middle of their handlers, and answers and casts get lost.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use serde::{Deserialize, Serialize};
+/// # use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
+/// # struct Counter;
+/// # #[derive(Serialize, Deserialize)]
+/// # struct Add(u64, ReplyTo<u64>);
+/// # impl GenServer for Counter {
+/// #     const NAME: &'static str = "counter";
+/// #     type State = u64;
+/// #     type Call = Add;
+/// #     async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
+/// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut u64) -> Result<Answer, BoxError> {
+/// #         *total += n;
+/// #         to.reply(total)
+/// #     }
+/// # }
+/// use statekeeper::testing::Simulation;
+///
+/// Simulation::new().register(|| Counter).run(0..20, async |sim| {
+///     let visits = sim.server::<Counter>("visits").retry_for(Duration::from_secs(60));
+///     for day in 1..=7 {
+///         assert_eq!(visits.call(|to| Add(1, to)).await?, day);
+///         sim.sleep(Duration::from_secs(86_400)).await;
+///     }
+///     Ok(())
+/// });
+/// ```
+///
+/// [Testing](crate::guide::testing) has a larger example, and the limits.
+#[derive(Clone)]
+#[must_use = "a simulation does nothing until it is run"]
+pub struct Simulation {
+    types: Types,
+    steps_max: u64,
+}
+
+impl Simulation {
+    /// A simulation without server types.
+    pub fn new() -> Self {
+        Self {
+            types: Types::default(),
+            steps_max: STEPS_MAX,
+        }
+    }
+
+    /// Lets all nodes host a server type. Each node gets a value of its own from `server`, and a new one when it starts again.
+    ///
+    /// # Panics
+    /// A type of this [name](GenServer::NAME) is registered already.
+    #[track_caller]
+    pub fn register<G: GenServer>(mut self, server: impl Fn() -> G + 'static) -> Self {
+        let is_new = self.types.add(move || Arc::new(Hosting::new(server())));
+        assert!(
+            is_new,
+            "two server types have the name '{}'; register each once, under a name of its own",
+            G::NAME
+        );
+        self
+    }
+
+    /// After how many steps a run fails, instead of a million. A call, or the round of a timer, takes about ten.
+    pub fn steps_max(self, steps_max: u64) -> Self {
+        Self { steps_max, ..self }
+    }
+
+    /// Runs `test` once for each seed, each time in a new cluster. All of it runs on this thread, and needs no runtime.
+    ///
+    /// # Panics
+    /// At the first seed with which the test panics, returns an error or does not end, or a handler waits for tokio or I/O. The message has
+    /// the seed and a short story. If `seeds` is a single seed, the story has up to 10,000 lines.
+    #[track_caller]
+    pub fn run(&self, seeds: Range<u64>, mut test: impl AsyncFnMut(Sim) -> Result<(), BoxError>) {
+        assert!(
+            !seeds.is_empty(),
+            "{seeds:?} has no seed, so nothing would be tested; 7..8 is the seed 7"
+        );
+        let is_single = seeds.end - seeds.start == 1;
+        for seed in seeds {
+            let mut world = World::new(seed, self.types.clone(), false, Planted::NONE);
+            let sim = Sim {
+                port: world.port(),
+                calls: world.calls(),
+                spawned: world.spawned(),
+            };
+            if let Err(reason) = world.run(job(async { test(sim).await }), self.steps_max) {
+                panic!("{}", world.report(&reason, is_single));
+            }
+        }
+    }
+}
+
+impl Default for Simulation {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// One run of a [`Simulation`], as its test sees it. A clone belongs to the same run.
+#[derive(Clone)]
+pub struct Sim {
+    port: Arc<Port>,
+    calls: Arc<dyn Calls>,
+    spawned: Weak<RefCell<Vec<Job<'static>>>>,
+}
+
+impl Sim {
+    /// A server, as [`Node::server`](crate::Node::server) gives it. Each try goes through a node that the seed chooses.
+    ///
+    /// Any call can end with an unknown outcome, until the run has [settled](Self::settle). A minute of [`retry_for`](Server::retry_for)
+    /// outlasts the faults.
+    pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
+        Server::new(&self.calls, key)
+    }
+
+    /// Runs a task beside the test, as another client. Its error or panic fails the run. It is dropped when the test ends.
+    pub fn spawn<T: 'static>(
+        &self,
+        task: impl Future<Output = Result<T, BoxError>> + 'static,
+    ) -> SimTask<T> {
+        let (done, result) = oneshot::channel();
+        if let Some(spawned) = self.spawned.upgrade() {
+            spawned
+                .borrow_mut()
+                .push(job(task.map(|result| result.map(|it| drop(done.send(it))))));
+        }
+        SimTask(result)
+    }
+
+    /// Lets virtual time pass. Only what happens meanwhile takes real time, such as the rounds of timers.
+    pub async fn sleep(&self, time: Duration) {
+        self.calls.sleep(time).await;
+    }
+
+    /// The virtual time, which all nodes share. Each run begins on 2030-01-01 at midnight, UTC.
+    pub fn now(&self) -> SystemTime {
+        clock::from_ms(self.port.now_ms())
+    }
+
+    /// A number that the seed chooses.
+    ///
+    /// # Panics
+    /// The range is empty.
+    #[track_caller]
+    pub fn random(&self, range: Range<u64>) -> u64 {
+        assert!(!range.is_empty(), "{range:?} has no number to choose");
+        self.port.roll(range)
+    }
+
+    /// Ends the faults. Then waits until all nodes are back, no call or cast is under way, and no timer is due; but for a virtual minute
+    /// at most. For timers that are due later, [sleep](Self::sleep) first.
+    pub async fn settle(&self) {
+        let (done, settled) = oneshot::channel();
+        self.port.order(Order::Settle(done));
+        let _ = settled.await;
+    }
+
+    /// Lets faults happen again after [`settle`](Self::settle). So a test can set its scene undisturbed.
+    pub fn resume_faults(&self) {
+        self.port.order(Order::ResumeFaults);
+    }
+
+    /// Adds a line to the story that a failure prints.
+    pub fn note(&self, line: impl fmt::Display) {
+        self.port.order(Order::Note(line.to_string()));
+    }
+}
+
+/// A task of [`Sim::spawn`]. Await it for its result. If you drop this, the task goes on.
+#[derive(Debug)]
+pub struct SimTask<T>(oneshot::Receiver<T>);
+
+impl<T> Future for SimTask<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        self.0
+            .poll_unpin(cx)
+            .map(|result| result.expect("the task ended with its run; await it inside of the test"))
+    }
+}
+
+impl fmt::Debug for Simulation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Simulation").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Sim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sim")
+            .field("seed", &self.port.seed)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Turns the panic or the error of the user's code into the reason why its run has failed.
+fn job<'a>(code: impl Future<Output = Result<(), BoxError>> + 'a) -> Job<'a> {
+    Box::pin(async {
+        Err(match contained(None, pin!(code)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) if error.downcast_ref().is_some_and(CallError::is_temporary) => format!(
+                "the test returned an error: {error}\nA fault can do this to any call. Call with 'retry_for', or after 'sim.settle()'."
+            ),
+            Ok(Err(error)) => format!("the test returned an error: {error}"),
+            Err(panic) if panic.contains("Tokio 1.x") => format!("{panic}\n{NO_RUNTIME}"),
+            Err(panic) => panic,
+        })
+    })
+}

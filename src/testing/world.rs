@@ -1,0 +1,280 @@
+//! A cluster of the shipped protocol around the user's servers, on one thread and in virtual time. One number, the seed, decides all
+//! that happens.
+//!
+//! ```text
+//!   the test ─┐                   ┌─ nodes:   parts, frames, views
+//!             ├─ port ─▶ driver ──┼─ servers: queues, running handlers
+//!   handlers ─┘                   └─ clients, faults, story
+//! ```
+//! This file has the loop. It polls the test and the handlers until all of them wait, and then moves the clock to the next event. While
+//! nothing is under way, the parts get no ticks, and the clock leaps to the next timer or to the end of a sleep.
+
+mod agenda;
+mod clients;
+mod driver;
+mod faults;
+mod nodes;
+mod port;
+mod servers;
+mod story;
+mod tasks;
+mod timers;
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use tokio::sync::oneshot;
+
+use crate::call::Calls;
+use crate::panics::caught;
+use crate::protocol::defect::Planted;
+use crate::protocol::part::TICK_MS;
+use crate::protocol::types::FixedTables;
+
+use agenda::Agenda;
+use driver::{Driver, Stop};
+use port::Way;
+use tasks::Tasks;
+
+pub(super) use agenda::BEGIN_MS;
+pub(super) use port::{Order, Port};
+pub(super) use servers::{Types, this_node};
+pub(super) use story::{shown, value};
+
+/// How many steps a run may take, unless the test says otherwise.
+pub(super) const STEPS_MAX: u64 = 1_000_000;
+
+/// How often a handler or a test may yield. One that waits for something else would wait for ever.
+pub(super) const YIELDS_MAX: usize = 1_000;
+
+/// How often tasks wake each other before the clock goes on all the same.
+const ROUNDS_MAX: usize = 16;
+
+/// The longest wait for the world to settle. Some programs never do.
+const SETTLE_MS: u64 = 60_000;
+
+/// What is a thousand years away never happens.
+const NEVER_MS: u64 = BEGIN_MS + 1_000 * 365 * 86_400_000;
+
+/// What to do about code that needs a runtime.
+pub(super) const NO_RUNTIME: &str = "A simulation has no tokio runtime and no I/O. Wait with 'cx.timer' or 'sim.sleep', \
+    put a fake in place of the I/O, or test with 'testing::Cluster'.";
+
+/// The test, or a task of it. An error says why the run has failed.
+pub(super) type Job<'a> = LocalBoxFuture<'a, Result<(), String>>;
+
+/// One run.
+pub(super) struct World {
+    port: Arc<Port>,
+    driver: Driver,
+    /// The tasks that the test has spawned since it was polled.
+    spawned: Rc<RefCell<Vec<Job<'static>>>>,
+    sleepers: Agenda<oneshot::Sender<()>>,
+    /// Those who wait for the world to settle, by their deadlines.
+    settlers: Agenda<oneshot::Sender<()>>,
+    /// The earliest time of the next tick.
+    tick_ms: u64,
+    _tables: FixedTables,
+}
+
+impl World {
+    /// `is_lone`: a server reaches no others, and its timers do not ring.
+    pub(super) fn new(seed: u64, types: Types, is_lone: bool, planted: Planted) -> Self {
+        let port = Port::new(seed);
+        Self {
+            _tables: FixedTables::begin(),
+            driver: Driver::new(&port, types, is_lone, planted),
+            spawned: Rc::default(),
+            sleepers: Agenda::new(),
+            settlers: Agenda::new(),
+            tick_ms: port.later(1..TICK_MS),
+            port,
+        }
+    }
+
+    pub(super) fn port(&self) -> Arc<Port> {
+        Arc::clone(&self.port)
+    }
+
+    /// The way of the test to the servers.
+    pub(super) fn calls(&self) -> Arc<dyn Calls> {
+        Arc::new(Way::new(&self.port, None))
+    }
+
+    /// Where the test leaves its new tasks.
+    pub(super) fn spawned(&self) -> Weak<RefCell<Vec<Job<'static>>>> {
+        Rc::downgrade(&self.spawned)
+    }
+
+    /// Runs until the test ends. An error says why the run has failed.
+    pub(super) fn run(&mut self, test: Job<'_>, steps_max: u64) -> Result<(), String> {
+        let result = caught(|| self.take_steps(test, steps_max));
+        self.port.close();
+        result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
+    }
+
+    /// The message for a run that failed: its seed, the reason, and the whole story or a short one.
+    pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
+        self.driver.story.report(reason, is_whole)
+    }
+
+    fn take_steps(&mut self, test: Job<'_>, steps_max: u64) -> Result<(), String> {
+        let mut tasks = Tasks::new();
+        let test = tasks.spawn(test);
+        let mut yields = 0;
+        for _ in 0..steps_max {
+            self.poll_handlers();
+            if self.driver.is_idle() {
+                tasks.wake_all();
+            }
+            for _ in 0..ROUNDS_MAX {
+                if !tasks.has_woken() {
+                    break;
+                }
+                for task in tasks.take_woken() {
+                    let result = tasks.poll(task);
+                    self.take_orders();
+                    if let Some(result) = result.filter(|it| task == test || it.is_err()) {
+                        return self.verdict().unwrap_or(result);
+                    }
+                }
+                self.spawned
+                    .take()
+                    .into_iter()
+                    .for_each(|job| _ = tasks.spawn(job));
+            }
+            if let Some(verdict) = self.verdict() {
+                return verdict;
+            }
+            yields = if self.advance(tasks.has_woken()) {
+                0
+            } else {
+                yields + 1
+            };
+            if yields == YIELDS_MAX {
+                return Err(format!(
+                    "the test waits for ever: no call is under way, and no timer is set.\n{NO_RUNTIME}"
+                ));
+            }
+        }
+        Err(format!(
+            "the test has not ended after {steps_max} steps. If it does not wait in vain, sleep less or raise 'Simulation::steps_max'."
+        ))
+    }
+
+    /// The result of a run that cannot go on.
+    fn verdict(&self) -> Option<Result<(), String>> {
+        let name = |key| self.driver.story.name(key);
+        Some(Err(match self.driver.stop.as_ref()? {
+            Stop::Condemned => return Some(Ok(())),
+            Stop::Waits(key) => format!(
+                "the handler waits for something other than a server, in {}.\n{NO_RUNTIME}",
+                name(key)
+            ),
+            Stop::NotRegistered(key) => format!(
+                "the type of {} is unknown; add it with 'Simulation::register'",
+                name(key)
+            ),
+            Stop::Broken(reason) => {
+                format!("a defect of statekeeper, not of your server: {reason}")
+            }
+        }))
+    }
+
+    /// Polls the handlers until they have ended, or wait for the world.
+    fn poll_handlers(&mut self) {
+        if !self.driver.servers.handlers.has_woken() {
+            return;
+        }
+        for _ in 0..YIELDS_MAX {
+            for task in self.driver.servers.handlers.take_woken() {
+                let handled = self.driver.servers.poll(task);
+                self.take_orders();
+                if let Some(handled) = handled {
+                    self.driver.report(handled);
+                }
+            }
+            let servers = &self.driver.servers;
+            if servers.stuck().is_some() {
+                servers.handlers.wake_all();
+            } else if !servers.handlers.has_woken() {
+                return;
+            }
+        }
+        if let Some(key) = self.driver.servers.stuck() {
+            self.driver.stop = Some(Stop::Waits(key.clone()));
+        }
+    }
+
+    fn take_orders(&mut self) {
+        let driver = &mut self.driver;
+        while let Some(order) = self.port.next_order() {
+            match order {
+                Order::Call {
+                    from,
+                    key,
+                    request,
+                    patience_ms,
+                    reply,
+                } => driver.call(from, key, request, patience_ms, reply),
+                Order::AwaitBackup {
+                    from,
+                    version,
+                    patience_ms,
+                    reply,
+                } => driver.await_backup(from, version, patience_ms, reply),
+                Order::Follow(key, follower) => {
+                    driver.followers.add(key.clone(), follower);
+                    driver.ask_version(key);
+                }
+                Order::SleepUntil(at_ms, sleeper) => _ = self.sleepers.add(at_ms, sleeper),
+                Order::Settle(settler) => {
+                    if std::mem::take(&mut driver.faults.are_on) {
+                        driver.story.tell("the faults end".to_owned());
+                    }
+                    self.settlers.add(self.port.now_ms() + SETTLE_MS, settler);
+                }
+                Order::ResumeFaults => {
+                    driver.faults.are_on = true;
+                    driver.story.tell("the faults begin".to_owned());
+                }
+                Order::Note(text) => driver.story.tell(text),
+            }
+        }
+    }
+
+    /// Moves the clock to the next event, and lets it happen. Returns false if there is none. `is_busy`: the test has more to do.
+    fn advance(&mut self, is_busy: bool) -> bool {
+        let is_settled = self.settlers.next_ms().is_some() && self.driver.is_settled();
+        if let Some(settler) = self.settlers.take(if is_settled {
+            u64::MAX
+        } else {
+            self.port.now_ms()
+        }) {
+            let _ = settler.send(());
+            return true;
+        }
+        self.sleepers.skip(oneshot::Sender::is_closed);
+        let event_ms = self.driver.next_ms().unwrap_or(NEVER_MS);
+        let other_ms = event_ms.min(self.sleepers.next_ms().unwrap_or(NEVER_MS));
+        let mut tick_ms = self.tick_ms;
+        if tick_ms < other_ms && !is_busy && self.driver.is_idle() {
+            tick_ms = tick_ms.max(self.driver.next_timer_ms().unwrap_or(NEVER_MS));
+        }
+        if tick_ms.min(other_ms) >= NEVER_MS {
+            return false;
+        }
+        self.port.advance(tick_ms.min(other_ms));
+        if tick_ms < other_ms {
+            self.tick_ms = self.port.now_ms() + TICK_MS;
+            self.driver.tick();
+        } else if let Some(sleeper) = self.sleepers.take(other_ms) {
+            let _ = sleeper.send(());
+        } else {
+            self.driver.go_on();
+        }
+        true
+    }
+}

@@ -1,0 +1,51 @@
+//! What will happen when, in virtual time. All times are milliseconds since 1970.
+
+use std::collections::BTreeMap;
+
+/// When each run begins: on 2030-01-01 at midnight, UTC.
+pub(crate) const BEGIN_MS: u64 = 1_893_456_000_000;
+
+/// Events by their time. Those of one time keep their order.
+pub(super) struct Agenda<E> {
+    events: BTreeMap<Entry, E>,
+    added: u64,
+}
+
+/// The place of an event in its agenda.
+pub(super) type Entry = (u64, u64);
+
+impl<E> Agenda<E> {
+    pub(super) fn new() -> Self {
+        Self {
+            events: BTreeMap::new(),
+            added: 0,
+        }
+    }
+
+    pub(super) fn add(&mut self, at_ms: u64, event: E) -> Entry {
+        self.added += 1;
+        self.events.insert((at_ms, self.added), event);
+        (at_ms, self.added)
+    }
+
+    pub(super) fn remove(&mut self, entry: Entry) {
+        self.events.remove(&entry);
+    }
+
+    /// Removes the next events as long as they no longer matter.
+    pub(super) fn skip(&mut self, is_void: impl Fn(&E) -> bool) {
+        while let Some(first) = self.events.first_entry().filter(|it| is_void(it.get())) {
+            first.remove();
+        }
+    }
+
+    pub(super) fn next_ms(&self) -> Option<u64> {
+        self.events.first_key_value().map(|((at_ms, _), _)| *at_ms)
+    }
+
+    /// Takes the next event, if its time has come.
+    pub(super) fn take(&mut self, now_ms: u64) -> Option<E> {
+        let first = self.events.first_entry()?;
+        (first.key().0 <= now_ms).then(|| first.remove())
+    }
+}

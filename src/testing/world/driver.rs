@@ -1,0 +1,432 @@
+//! Joins the nodes, the servers and their clients, and lets the faults strike between them. A node has `actors/driver.rs` for this.
+//!
+//! A part gets no input while some of its effects wait. So an effect that leads to an input becomes an [`Event`].
+
+mod strikes;
+
+use std::sync::Arc;
+
+use crate::actors::server::{Health, Served};
+use crate::call::{Question, Version};
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::part::{ASKED_AGAIN_MS, Cast, Effect, Input, TICK_MS, requests};
+use crate::protocol::types::{Epoch, Key, NodeId};
+
+use super::agenda::Agenda;
+use super::clients::{Client, Clients, Followers, Open, outcome_of};
+use super::faults::{Fault, Faults, Moment};
+use super::nodes::{News, Nodes};
+use super::port::{Place, Port, Reply};
+use super::servers::{Handled, Servers, Types};
+use super::story::{Story, shown};
+use super::timers::Timers;
+
+/// Why a run cannot go on.
+pub(super) enum Stop {
+    /// Two nodes were lost with one request, so the cluster takes it for their cause. No program is to blame for what follows.
+    Condemned,
+    /// The handler of this server needs a runtime.
+    Waits(Key),
+    /// Nobody has registered the type of this server.
+    NotRegistered(Key),
+    /// An invariant of the protocol does not hold.
+    Broken(String),
+}
+
+enum Event {
+    /// A server looks at its queue.
+    Serve(Place),
+    Restart(Place, Epoch),
+    Rest(Place, Epoch),
+    Cast(NodeId, Cast),
+    Answer(u64, Result<Blob, CallError>),
+    AskVersion(Key),
+    Strike(Fault, Place),
+}
+
+/// The cluster of one run.
+pub(super) struct Driver {
+    port: Arc<Port>,
+    /// Whether casts are dropped, and timers do not ring.
+    is_lone: bool,
+    nodes: Nodes,
+    clients: Clients,
+    timers: Timers,
+    events: Agenda<Event>,
+    ticks: u64,
+    /// When the node that was lost last started again.
+    returned_ms: u64,
+    pub(super) servers: Servers,
+    pub(super) followers: Followers,
+    pub(super) faults: Faults,
+    pub(super) story: Story,
+    pub(super) stop: Option<Stop>,
+}
+
+impl Driver {
+    pub(super) fn new(port: &Arc<Port>, types: Types, is_lone: bool, planted: Planted) -> Self {
+        Self {
+            port: Arc::clone(port),
+            is_lone,
+            nodes: Nodes::new(port, planted),
+            clients: Clients::new(),
+            timers: Timers::default(),
+            events: Agenda::new(),
+            ticks: 0,
+            returned_ms: 0,
+            servers: Servers::new(port, types.clone(), is_lone),
+            followers: Followers::default(),
+            faults: Faults::new(port),
+            story: Story::new(port, types),
+            stop: None,
+        }
+    }
+
+    /// Whether nothing is under way.
+    pub(super) fn is_idle(&self) -> bool {
+        self.next_ms().is_none() && self.servers.handlers.is_empty() && self.nodes.are_idle()
+    }
+
+    /// Whether nothing is under way, and no timer is due.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_idle() && !self.timers.are_due(&self.nodes, self.port.now_ms())
+    }
+
+    pub(super) fn next_timer_ms(&self) -> Option<u64> {
+        self.timers.next_ms(&self.nodes)
+    }
+
+    /// The time of the next event.
+    pub(super) fn next_ms(&self) -> Option<u64> {
+        [
+            self.events.next_ms(),
+            self.clients.deadlines.next_ms(),
+            self.nodes.next_ms(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    /// Lets one event happen whose time has come.
+    pub(super) fn go_on(&mut self) {
+        let now_ms = self.port.now_ms();
+        if let Some(event) = self.events.take(now_ms) {
+            self.happen(event);
+        } else if let Some(token) = self.clients.deadlines.take(now_ms) {
+            let open = self.clients.take(token).expect("it has a deadline");
+            let (key, timeout_ms) = (open.key.clone(), open.patience_ms);
+            self.step(&open.node, Input::Cancel { token, key });
+            self.deliver(open, Err(CallError::Unknown { timeout_ms }));
+        } else {
+            self.nodes.go_on();
+            self.take_news();
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.nodes
+            .tick(if self.is_lone { 0 } else { self.port.now_ms() });
+        self.take_news();
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(ASKED_AGAIN_MS / TICK_MS) {
+            self.ask_all_versions();
+        }
+    }
+
+    /// Begins a call of the handler at `from`, or a call or a cast of the test.
+    pub(super) fn call(
+        &mut self,
+        from: Option<Place>,
+        key: Key,
+        request: Request,
+        patience_ms: u64,
+        reply: Reply,
+    ) {
+        let node = match &from {
+            Some((node, _)) => node.clone(),
+            None => {
+                self.faults.note_call_of_test();
+                // A program has one node, so it does not overtake its own casts through another one.
+                self.clients
+                    .node_of_cast(&key)
+                    .unwrap_or_else(|| self.nodes.any())
+            }
+        };
+        let client = if Question::read(&request).is_some() {
+            Client::Silent(reply)
+        } else if from.is_none() && reply.is_closed() {
+            self.story.sent(None, "casts to", &key, &request);
+            Client::CastOfTest
+        } else {
+            self.story.sent(from.as_ref(), "calls", &key, &request);
+            Client::Caller(from, reply)
+        };
+        self.ask(
+            Open {
+                node,
+                key,
+                client,
+                patience_ms,
+            },
+            request,
+        );
+    }
+
+    pub(super) fn await_backup(
+        &mut self,
+        (node, key): Place,
+        version: Version,
+        patience_ms: u64,
+        reply: Reply,
+    ) {
+        let open = Open {
+            node: node.clone(),
+            key: key.clone(),
+            client: Client::Silent(reply),
+            patience_ms,
+        };
+        let token = self.clients.add(open, self.port.now_ms());
+        let (gen_, ver) = (Epoch(version.generation), version.number);
+        self.step(
+            &node,
+            Input::AwaitBackup {
+                token,
+                key,
+                gen_,
+                ver,
+            },
+        );
+    }
+
+    /// Asks for the version of a server, and to hear of its next change.
+    pub(super) fn ask_version(&mut self, key: Key) {
+        let node = self.nodes.any();
+        let request = requests::watch(&node.name);
+        self.ask(Open::plain(node, key, Client::Followers), request);
+    }
+
+    /// Passes on the outcome of a request.
+    pub(super) fn report(
+        &mut self,
+        Handled {
+            place,
+            gen_,
+            served,
+        }: Handled,
+    ) {
+        let Served {
+            ran,
+            ver,
+            health,
+            casts,
+            ..
+        } = served;
+        let (node, key) = &place;
+        if let Ran::Done { reply, data } = &ran {
+            self.story.ended(key, reply);
+            if !self.is_lone {
+                self.timers.note(key, data.as_deref().unwrap_or_default());
+                // Tokio panics with these words if it is used outside of a runtime.
+                if health != Health::Well && shown(reply).contains("Tokio 1.x") {
+                    self.stop = Some(Stop::Waits(key.clone()));
+                }
+            }
+        }
+        self.step(
+            node,
+            Input::Ran {
+                key: key.clone(),
+                gen_,
+                ran,
+                direct: None,
+            },
+        );
+        if !casts.is_empty() && !self.is_lone {
+            for cast in &casts {
+                self.story
+                    .sent(Some(&place), "casts to", &cast.key, &cast.request);
+            }
+            self.step(
+                node,
+                Input::Casts {
+                    key: key.clone(),
+                    gen_,
+                    ver,
+                    casts,
+                },
+            );
+        }
+        if health != Health::Well {
+            self.crash(&place);
+        } else if self.servers.is_busy(&place) {
+            self.events
+                .add(self.port.later(0..5), Event::Serve(place.clone()));
+        }
+        if let Some(fault) = self.faults.at(Moment::Handled) {
+            // Before the backup, before the answer, or after both.
+            let latest_ms = if fault == Fault::Rest {
+                200
+            } else {
+                *self.port.pick(&[1, 8, 40])
+            };
+            self.events
+                .add(self.port.later(0..latest_ms), Event::Strike(fault, place));
+        }
+    }
+
+    fn happen(&mut self, event: Event) {
+        match event {
+            Event::Serve(place) => {
+                for answer in self.servers.answer_questions(&place) {
+                    self.step(&place.0, answer);
+                }
+                if let Some(request) = self.servers.begin(&place)
+                    && let Some(backup) = self.nodes.backup_at(&place)
+                {
+                    self.story.begun(&place, &request, backup);
+                }
+            }
+            Event::Restart((node, key), gen_) => self.step(&node, Input::Restart { key, gen_ }),
+            Event::Rest(place, gen_) => self.rest(&place, gen_),
+            Event::Cast(node, Cast { key, request }) => {
+                self.ask(Open::plain(node, key, Client::Cast), request)
+            }
+            Event::Answer(token, outcome) => self.answer(token, outcome),
+            Event::AskVersion(key) if self.followers.keys().contains(&key) => self.ask_version(key),
+            Event::Strike(fault, place) if self.faults.are_on => self.strike(fault, &place),
+            Event::AskVersion(_) | Event::Strike(..) => {}
+        }
+    }
+
+    fn ask(&mut self, open: Open, request: Request) {
+        let (node, key) = (open.node.clone(), open.key.clone());
+        let is_ring = requests::time_of(request.call()).is_some();
+        let is_cast = matches!(open.client, Client::Cast | Client::CastOfTest) && !is_ring;
+        if self.servers.types.name_of(&key).is_none() {
+            self.stop = Some(Stop::NotRegistered(key));
+        } else if is_cast && self.faults.at(Moment::Cast).is_some() {
+            self.story
+                .mark(format!("a cast to {} is lost", self.story.name(&key)));
+        } else if self.nodes.runs(&node) {
+            let token = self.clients.add(open, self.port.now_ms());
+            // Only a node that leaves cares whether a call comes from inside.
+            self.step(
+                &node,
+                Input::Call {
+                    token,
+                    key,
+                    request,
+                    is_inside: false,
+                },
+            );
+        }
+    }
+
+    fn ask_all_versions(&mut self) {
+        for key in self.followers.keys() {
+            self.next(Event::AskVersion(key));
+        }
+    }
+
+    /// Gives a client its outcome, unless a fault comes first.
+    fn answer(&mut self, token: u64, mut outcome: Result<Blob, CallError>) {
+        let Some(open) = self.clients.take(token) else {
+            return;
+        };
+        if let Client::Caller(from, reply) = &open.client
+            && !reply.is_closed()
+        {
+            let moment = if from.is_some() {
+                Moment::AnswerToHandler
+            } else {
+                Moment::AnswerToTest
+            };
+            match (self.faults.at(moment), from) {
+                (Some(Fault::Drop), _) => outcome = Err(CallError::Lost),
+                (Some(fault), Some(place)) => self.strike(fault, place),
+                (None, _) | (_, None) => {}
+            }
+        }
+        self.deliver(open, outcome);
+    }
+
+    fn deliver(&mut self, Open { key, client, .. }: Open, outcome: Result<Blob, CallError>) {
+        match client {
+            Client::Caller(to, reply) if !reply.is_closed() => {
+                self.story.answered(to.as_ref(), &key, &outcome);
+                let _ = reply.send(outcome);
+            }
+            Client::Silent(reply) => drop(reply.send(outcome)),
+            Client::Followers => {
+                if self.followers.tell(&key, outcome).is_none() {
+                    self.events
+                        .add(self.port.later(100..200), Event::AskVersion(key));
+                }
+            }
+            Client::Caller(..) | Client::Cast | Client::CastOfTest => {}
+        }
+    }
+
+    fn next(&mut self, event: Event) {
+        self.events.add(self.port.now_ms(), event);
+    }
+
+    fn step(&mut self, node: &NodeId, input: Input) {
+        self.nodes.step(node, input);
+        self.take_news();
+    }
+
+    fn take_news(&mut self) {
+        while let Some((node, news)) = self.nodes.next_news() {
+            match news {
+                News::Effect(effect) => self.effect(node, effect),
+                News::Installed => self.ask_all_versions(),
+                News::Returned => {
+                    self.returned_ms = self.port.now_ms();
+                    self.story.tell(format!("{} starts again", node.name));
+                }
+                News::Ended => {
+                    self.servers.stop_all_of(&node);
+                    for open in self.clients.take_all_of(&node) {
+                        self.deliver(open, Err(CallError::Lost));
+                    }
+                }
+            }
+        }
+    }
+
+    fn effect(&mut self, node: NodeId, effect: Effect) {
+        match effect {
+            Effect::Start {
+                key,
+                gen_,
+                ver,
+                data,
+            } => self.servers.start((node, key), gen_, data, ver),
+            Effect::Run { key, request, .. } => {
+                if request.condemned().is_some() {
+                    self.stop = Some(Stop::Condemned);
+                }
+                let place = (node, key);
+                self.servers.queue(&place, request);
+                self.events.add(self.port.later(1..5), Event::Serve(place));
+            }
+            Effect::Stop { key, .. } => self.servers.stop(&(node, key)),
+            Effect::Stateless { key, gen_ } => self.next(Event::Rest((node, key), gen_)),
+            Effect::Answer { token, answer } => self.next(Event::Answer(token, outcome_of(answer))),
+            Effect::BackedUp { token } => self.next(Event::Answer(token, Ok(Blob::EMPTY))),
+            Effect::NotBackedUp { token } => self.next(Event::Answer(token, Err(CallError::Lost))),
+            Effect::Cast(cast) if !self.is_lone => self.next(Event::Cast(node, cast)),
+            Effect::Changed(key) => self.next(Event::AskVersion(key)),
+            Effect::Broken(reason) | Effect::Refused { reason, .. } => {
+                self.stop = Some(Stop::Broken(reason))
+            }
+            // The others are for a membership, for links, and for clients of other kinds. None of them is here.
+            _ => {}
+        }
+    }
+}

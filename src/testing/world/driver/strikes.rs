@@ -1,0 +1,74 @@
+//! Carries out the faults that end a server or a node, as far as the cluster promises to bear them.
+
+use crate::protocol::part::Input;
+use crate::protocol::types::{Epoch, NodeId};
+
+use super::super::faults::Fault;
+use super::super::port::Place;
+use super::{Driver, Event};
+
+impl Driver {
+    pub(super) fn strike(&mut self, fault: Fault, place: &Place) {
+        let (server, gen_) = (self.story.name(&place.1), self.servers.generation(place));
+        let node = if fault == Fault::KillAny {
+            self.nodes.any()
+        } else {
+            place.0.clone()
+        };
+        match (fault, gen_) {
+            (Fault::Kill | Fault::KillAny, _) if self.may_lose(&node) => {
+                self.story.mark(format!("{} is lost", node.name));
+                self.nodes.kill(&node);
+                self.take_news();
+            }
+            (Fault::Cut, _) if self.may_lose(&node) => {
+                self.story.mark(format!("{} is cut off", node.name));
+                self.nodes.cut(&node);
+            }
+            (_, None) => {}
+            (Fault::Rest, Some(gen_)) => {
+                self.rest(place, gen_);
+                if self.servers.generation(place).is_none() {
+                    self.story.mark(format!("{server} goes to rest"));
+                }
+            }
+            // Also in place of a loss that the cluster could not bear now.
+            (_, Some(_)) => {
+                self.story
+                    .mark(format!("{server} on {} is killed, and restarts", node.name));
+                self.crash(place);
+            }
+        }
+    }
+
+    /// Whether all copies are in place, and no call or timer is left from the time of the last loss. A second loss would condemn it.
+    fn may_lose(&self, node: &NodeId) -> bool {
+        let is_new = |since_ms: Option<u64>| since_ms.is_none_or(|it| it > self.returned_ms);
+        self.nodes.runs(node)
+            && self.nodes.are_whole()
+            && is_new(self.clients.oldest_ms())
+            && is_new(self.next_timer_ms())
+    }
+
+    pub(super) fn crash(&mut self, place @ (node, key): &Place) {
+        let Some(gen_) = self.servers.generation(place) else {
+            return;
+        };
+        if let Some(words) = self.servers.last_words(place) {
+            let key = key.clone();
+            self.step(node, Input::LastWords { key, gen_, words });
+        }
+        self.servers.stop(place);
+        let (key, again) = (key.clone(), true);
+        self.step(node, Input::Exited { key, gen_, again });
+        self.events
+            .add(self.port.later(0..5), Event::Restart(place.clone(), gen_));
+    }
+
+    pub(super) fn rest(&mut self, place: &Place, gen_: Epoch) {
+        if !self.servers.is_busy(place) {
+            let (key, words) = (place.1.clone(), self.servers.last_words(place));
+            self.step(&place.0, Input::Rest { key, gen_, words });
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Three to five nodes with one [`Part`] each, the frames between them, and their views.
+//!
+//! The membership is reduced to what the parts hear of it: each view comes late, and only members of the latest view have a lease. One node
+//! at a time is away. It is evicted, and returns in a new life when all copies are in place.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::Progress;
+use crate::protocol::part::{
+    Arrived, Deadline, Effect, Input, Leased, OpenLinks, Part, Settings, TICK_MS,
+};
+use crate::protocol::ring::REMEMBERED_MS;
+use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
+use crate::protocol::view::View;
+use crate::wire::{self, Frame};
+
+use super::agenda::Agenda;
+use super::port::{PATIENCE_MS, Place, Port};
+
+/// The most requests that wait in a part.
+const WAITING_MAX: usize = 10_000;
+
+/// What the rest of the world must know of a node.
+pub(super) enum News {
+    Effect(Effect),
+    /// Its process has ended, with its servers and its clients.
+    Ended,
+    /// It has started again.
+    Returned,
+    /// It has a new view.
+    Installed,
+}
+
+enum Event {
+    Frame { from: NodeId, bytes: Vec<u8> },
+    Input(Input),
+    Install(View),
+    Evict,
+    Return,
+}
+
+/// The nodes of one run.
+pub(super) struct Nodes {
+    port: Arc<Port>,
+    settings: Settings,
+    parts: BTreeMap<NodeId, Part>,
+    view: View,
+    /// The node that is lost. If it still has its part, it is cut off.
+    away: Option<NodeId>,
+    /// When the last frame between two nodes arrives: frames keep their order.
+    last_ms: BTreeMap<(NodeId, NodeId), u64>,
+    events: Agenda<(NodeId, Event)>,
+    news: VecDeque<(NodeId, News)>,
+}
+
+impl Nodes {
+    pub(super) fn new(port: &Arc<Port>, planted: Planted) -> Self {
+        let names = (1..=port.roll(3..6)).map(|number| format!("node{number}"));
+        let view = View {
+            cluster: ClusterId(1),
+            epoch: Epoch(1),
+            members: names.map(|name| member(&name, 1)).collect(),
+            leaving: Vec::new(),
+            terms: Default::default(),
+            later: Default::default(),
+        };
+        let settings = Settings {
+            waiting_max: WAITING_MAX,
+            blank_ticks: REMEMBERED_MS / TICK_MS,
+            patience_ticks: (PATIENCE_MS / TICK_MS) as u32,
+            planted,
+            ..Settings::default()
+        };
+        let part = |id: &NodeId| (id.clone(), Part::new(id.clone(), view.clone(), settings));
+        Self {
+            port: Arc::clone(port),
+            settings,
+            parts: view.ids().map(part).collect(),
+            view,
+            away: None,
+            last_ms: BTreeMap::new(),
+            events: Agenda::new(),
+            news: VecDeque::new(),
+        }
+    }
+
+    /// Some node that takes calls. It may be cut off.
+    pub(super) fn any(&self) -> NodeId {
+        let joined = self
+            .parts
+            .iter()
+            .filter(|(_, part)| part.engine().view().cluster == self.view.cluster);
+        self.port.pick(&joined.collect::<Vec<_>>()).0.clone()
+    }
+
+    pub(super) fn runs(&self, id: &NodeId) -> bool {
+        self.parts.contains_key(id)
+    }
+
+    /// Whether no node is away, and the last loss is dealt with.
+    pub(super) fn are_whole(&self) -> bool {
+        self.away.is_none()
+            && self.have_all_copies()
+            && !self.parts.values().any(|it| it.engine().has_suspects())
+    }
+
+    /// Whether a tick would do nothing but ring timers.
+    pub(super) fn are_idle(&self) -> bool {
+        self.next_ms().is_none() && self.parts.values().all(Part::is_quiet) && self.are_whole()
+    }
+
+    /// The backup that the server at this place has written last.
+    pub(super) fn backup_at(&self, (id, key): &Place) -> Option<&Blob> {
+        Some(self.parts.get(id)?.engine().owned_state(key)?.2)
+    }
+
+    /// The latest backup of a server that any node has.
+    pub(super) fn backup(&self, key: &Key) -> Option<&[u8]> {
+        let copies = self.parts.values().map(Part::engine).filter_map(|engine| {
+            let kept = || {
+                engine
+                    .record(key)
+                    .map(|(gen_, ver, data, ..)| (gen_, ver, data))
+            };
+            let owned = engine.owned_state(key);
+            owned
+                .map(|(gen_, ver, data)| (gen_, ver, &data[..]))
+                .or_else(kept)
+        });
+        copies
+            .max_by_key(|(gen_, ver, _)| (*gen_, *ver))
+            .map(|(.., data)| data)
+    }
+
+    /// Ends the process of a node. The frames that it has sent still arrive.
+    pub(super) fn kill(&mut self, id: &NodeId) {
+        self.end(id);
+        self.away = Some(id.clone());
+        self.events
+            .add(self.port.later(0..50), (id.clone(), Event::Evict));
+    }
+
+    /// Lets a node run on, while it reaches nobody.
+    pub(super) fn cut(&mut self, id: &NodeId) {
+        self.away = Some(id.clone());
+        self.events
+            .add(self.port.later(0..700), (id.clone(), Event::Evict));
+    }
+
+    /// Gives a part an input. The caller takes all news before the next one.
+    pub(super) fn step(&mut self, id: &NodeId, input: Input) {
+        self.drive(id, |part, lease| part.handle(lease, input));
+    }
+
+    pub(super) fn tick(&mut self, now_ms: u64) {
+        for id in self.parts.keys().cloned().collect::<Vec<_>>() {
+            self.step(&id, Input::Tick { now_ms });
+        }
+    }
+
+    pub(super) fn next_news(&mut self) -> Option<(NodeId, News)> {
+        self.news.pop_front()
+    }
+
+    pub(super) fn next_ms(&self) -> Option<u64> {
+        self.events.next_ms()
+    }
+
+    /// Lets the next event happen, if its time has come.
+    pub(super) fn go_on(&mut self) {
+        let Some((id, event)) = self.events.take(self.port.now_ms()) else {
+            return;
+        };
+        match event {
+            Event::Frame { from, .. } if self.is_cut(&from) || self.is_cut(&id) => {}
+            Event::Frame { from, bytes } => {
+                let (cluster, head, messages) = wire::read_frame(&bytes).expect("our own frame");
+                let frame = Arrived {
+                    from: &from,
+                    cluster,
+                    head,
+                    messages,
+                };
+                self.drive(&id, |part, lease| {
+                    part.take_in(lease, frame).expect("our own messages")
+                });
+            }
+            Event::Input(input) => self.step(&id, input),
+            Event::Install(view) => {
+                let left = Vec::new();
+                self.step(&id, Input::Install { view, left });
+                self.soon(&id, Input::Leased);
+                self.news.push_back((id, News::Installed));
+            }
+            Event::Evict => {
+                self.decide(self.view.next(std::slice::from_ref(&id), None, &[]));
+                // By then all parts have had a tick in the new view, which gives the loss its time.
+                self.events
+                    .add(self.port.later(200..1_000), (id, Event::Return));
+            }
+            Event::Return => self.come_back(id),
+        }
+    }
+
+    fn come_back(&mut self, id: NodeId) {
+        if !self.have_all_copies() {
+            self.events
+                .add(self.port.later(100..200), (id, Event::Return));
+            return;
+        }
+        // A node that was cut off hears that it was replaced, and begins anew.
+        self.end(&id);
+        self.away = None;
+        self.last_ms
+            .retain(|(from, to), _| *from != id && *to != id);
+        let life = self.view.epoch.0 + 1;
+        let member = member(id.name.as_str(), life);
+        let alone = View::alone(ClusterId(1_000 + life), member.clone());
+        self.parts.insert(
+            member.id.clone(),
+            Part::new(member.id.clone(), alone, self.settings),
+        );
+        self.decide(self.view.next(&[], Some(&member), &[]));
+        self.news.push_back((member.id, News::Returned));
+    }
+
+    fn end(&mut self, id: &NodeId) {
+        if self.parts.remove(id).is_some() {
+            self.news.push_back((id.clone(), News::Ended));
+        }
+    }
+
+    fn is_cut(&self, id: &NodeId) -> bool {
+        self.away.as_ref() == Some(id) && self.runs(id)
+    }
+
+    fn have_all_copies(&self) -> bool {
+        self.view.ids().all(|id| {
+            let engine = self.parts.get(id).map(Part::engine);
+            engine.is_some_and(|it| it.epoch() == self.view.epoch && it.is_complete())
+        })
+    }
+
+    /// The members agree on the next view. Each hears of it a little later.
+    fn decide(&mut self, view: View) {
+        for id in view.ids() {
+            self.events.add(
+                self.port.later(1..60),
+                (id.clone(), Event::Install(view.clone())),
+            );
+        }
+        self.view = view;
+    }
+
+    fn soon(&mut self, id: &NodeId, input: Input) {
+        self.events
+            .add(self.port.now_ms() + 1, (id.clone(), Event::Input(input)));
+    }
+
+    /// Gives a part an input or a frame, takes its effects, and sends its frames. It sorts both, since their order can follow that of the
+    /// part's table, which depends on the [secret](TABLE_SECRET).
+    fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Part, Leased)) {
+        let Some(part) = self.parts.get_mut(id) else {
+            return;
+        };
+        give(part, Leased::of(&self.view, self.away.as_ref() != Some(id)));
+        let mut inputs = Vec::new();
+        let mut effects: Vec<Effect> = std::iter::from_fn(|| part.next_effect()).collect();
+        effects.sort_by(|a, b| subject(a).cmp(&subject(b)));
+        for effect in effects {
+            match effect {
+                // The node has no other part.
+                Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Calm(epoch)),
+                effect => self.news.push_back((id.clone(), News::Effect(effect))),
+            }
+        }
+        let (mut frame, cluster) = (Frame::default(), part.engine().view().cluster);
+        let mut frames = Vec::new();
+        while let Some((to, head)) = part.next_frame(&mut OpenLinks, &mut frame) {
+            frames.push((to.clone(), frame.finish(cluster, head)));
+        }
+        frames.sort_by(|(a, _), (b, _)| a.cmp(b));
+        for (to, bytes) in frames {
+            let last_ms = self.last_ms.entry((id.clone(), to.clone())).or_default();
+            let slowest_ms = *self.port.pick(&[4, 4, 4, 30]);
+            *last_ms = self.port.later(1..slowest_ms).max(*last_ms);
+            let from = id.clone();
+            self.events
+                .add(*last_ms, (to, Event::Frame { from, bytes }));
+        }
+        if part.next_deadline() == Deadline::Now {
+            inputs.push(Input::Heal);
+        }
+        inputs.into_iter().for_each(|input| self.soon(id, input));
+    }
+}
+
+/// The client or the server that an effect is for. Only the effects for one of them must keep their order.
+fn subject(effect: &Effect) -> (Option<u64>, Option<&Key>) {
+    match effect {
+        Effect::Answer { token, .. }
+        | Effect::BackedUp { token }
+        | Effect::NotBackedUp { token } => (Some(*token), None),
+        Effect::Start { key, .. }
+        | Effect::Run { key, .. }
+        | Effect::Stop { key, .. }
+        | Effect::Stateless { key, .. }
+        | Effect::Changed(key) => (None, Some(key)),
+        Effect::Cast(cast) => (None, Some(&cast.key)),
+        _ => (None, None),
+    }
+}
+
+fn member(name: &str, life: u64) -> Member {
+    Member::new(NodeId::new(name, life), name)
+}

@@ -1,0 +1,291 @@
+//! The servers that are awake, on all nodes: their queues, and their running handlers. A node has `actors/server_slot.rs` for this.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+
+use crate::actors::instance::Instance;
+use crate::actors::part::ThisNode;
+use crate::actors::server::{AwakeServer, Hosting, Served};
+use crate::call::{self, CallFailure, Calls, Passing, Question};
+use crate::gen_server::GenServer;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::part::{Input, LastWords};
+use crate::protocol::types::{Epoch, Key, Kind, NodeId, NodeName};
+
+use super::super::no_others::NoOthers;
+use super::agenda::BEGIN_MS;
+use super::port::{Place, Port, Way};
+use super::tasks::{TaskId, Tasks};
+
+/// The server types of a run.
+#[derive(Clone, Default)]
+pub(crate) struct Types(BTreeMap<Kind, (&'static str, NewHost)>);
+
+/// Makes a server type for one process.
+type NewHost = Rc<dyn Fn() -> Host>;
+
+/// Makes a server of its backup and version.
+type Host = Box<dyn Fn(Blob, u64) -> Box<dyn AnyServer>>;
+
+impl Types {
+    /// Adds a type. Returns false if there was one of that name.
+    pub(crate) fn add<G: GenServer>(
+        &mut self,
+        hosting: impl Fn() -> Arc<Hosting<G>> + 'static,
+    ) -> bool {
+        let new_host = move || -> Host {
+            let hosting = hosting();
+            Box::new(move |data, ver| Box::new(AwakeServer::new(Arc::clone(&hosting), data, ver)))
+        };
+        self.0
+            .insert(Kind::of(G::NAME), (G::NAME, Rc::new(new_host)))
+            .is_none()
+    }
+
+    pub(super) fn name_of(&self, key: &Key) -> Option<&'static str> {
+        self.0.get(&key.kind()).map(|(name, _)| *name)
+    }
+}
+
+/// An [`AwakeServer`] of any type.
+trait AnyServer {
+    fn handle<'a>(
+        &'a mut self,
+        instance: &'a Instance,
+        node: &'a ThisNode,
+        request: &'a Request,
+    ) -> LocalBoxFuture<'a, Served>;
+
+    fn words(&self, node: &ThisNode) -> Option<LastWords>;
+}
+
+impl<G: GenServer> AnyServer for AwakeServer<G> {
+    fn handle<'a>(
+        &'a mut self,
+        instance: &'a Instance,
+        node: &'a ThisNode,
+        request: &'a Request,
+    ) -> LocalBoxFuture<'a, Served> {
+        Box::pin(self.serve(instance, node, request))
+    }
+
+    fn words(&self, node: &ThisNode) -> Option<LastWords> {
+        self.last_words(node)
+    }
+}
+
+/// What a server knows of a simulated node.
+pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
+    ThisNode {
+        name,
+        calls,
+        crashes: None,
+        release: String::new(),
+        open_calls: Default::default(),
+        throttles: Default::default(),
+    }
+}
+
+/// One life of a server.
+struct Slot {
+    gen_: Epoch,
+    way: Way,
+    node: Rc<ThisNode>,
+    queue: VecDeque<Request>,
+    /// None while the task of a handler has it.
+    server: Option<Box<dyn AnyServer>>,
+    task: Option<TaskId>,
+}
+
+/// A request that a server has handled.
+pub(super) struct Handled {
+    pub(super) place: Place,
+    pub(super) gen_: Epoch,
+    pub(super) served: Served,
+}
+
+/// The result of a handler's task, which gives its server back.
+pub(super) struct Ended(Handled, Box<dyn AnyServer>);
+
+/// The servers of one run.
+pub(super) struct Servers {
+    port: Arc<Port>,
+    pub(super) types: Types,
+    /// Whether calls to other servers fail.
+    is_lone: bool,
+    hosts: BTreeMap<(NodeId, Kind), Host>,
+    slots: BTreeMap<Place, Slot>,
+    pub(super) handlers: Tasks<'static, Ended>,
+}
+
+impl Servers {
+    pub(super) fn new(port: &Arc<Port>, types: Types, is_lone: bool) -> Self {
+        Self {
+            port: Arc::clone(port),
+            types,
+            is_lone,
+            hosts: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            handlers: Tasks::new(),
+        }
+    }
+
+    pub(super) fn start(&mut self, place: Place, gen_: Epoch, data: Blob, ver: u64) {
+        self.stop(&place);
+        let (id, kind) = (&place.0, place.1.kind());
+        let host = self
+            .hosts
+            .entry((id.clone(), kind))
+            .or_insert_with(&*self.types.0[&kind].1);
+        let way = Way::new(&self.port, Some(place.clone()));
+        let calls: Arc<dyn Calls> = match self.is_lone {
+            true => Arc::new(NoOthers { now_ms: BEGIN_MS }),
+            false => Arc::new(way.clone()),
+        };
+        let slot = Slot {
+            gen_,
+            way,
+            node: Rc::new(this_node(id.name.clone(), calls)),
+            queue: VecDeque::new(),
+            server: Some(host(data, ver)),
+            task: None,
+        };
+        self.slots.insert(place, slot);
+    }
+
+    /// Ends a server, also in the middle of a handler.
+    pub(super) fn stop(&mut self, place: &Place) {
+        if let Some(task) = self.slots.remove(place).and_then(|slot| slot.task) {
+            self.handlers.abort(task);
+        }
+    }
+
+    pub(super) fn stop_all_of(&mut self, node: &NodeId) {
+        let places: Vec<Place> = self
+            .slots
+            .keys()
+            .filter(|(id, _)| id == node)
+            .cloned()
+            .collect();
+        places.iter().for_each(|place| self.stop(place));
+        self.hosts.retain(|(id, _), _| id != node);
+    }
+
+    /// The generation of the server, if it is awake there.
+    pub(super) fn generation(&self, place: &Place) -> Option<Epoch> {
+        self.slots.get(place).map(|slot| slot.gen_)
+    }
+
+    pub(super) fn is_busy(&self, place: &Place) -> bool {
+        self.slots
+            .get(place)
+            .is_some_and(|slot| slot.task.is_some() || !slot.queue.is_empty())
+    }
+
+    pub(super) fn last_words(&self, place: &Place) -> Option<LastWords> {
+        let slot = self.slots.get(place)?;
+        slot.server.as_ref()?.words(&slot.node)
+    }
+
+    pub(super) fn queue(&mut self, place: &Place, request: Request) {
+        let slot = self
+            .slots
+            .get_mut(place)
+            .expect("a part gives calls only to servers that it has");
+        slot.queue.push_back(request);
+    }
+
+    /// Answers the questions about circles in a server's queue, and refuses the calls that they want refused.
+    pub(super) fn answer_questions(&mut self, place: &Place) -> Vec<Input> {
+        let mut answers = Vec::new();
+        let Some(Slot {
+            gen_, way, queue, ..
+        }) = self.slots.get_mut(place)
+        else {
+            return answers;
+        };
+        let mut answer = |request: Option<Request>, reply| {
+            let (key, gen_) = (place.1.clone(), *gen_);
+            answers.extend(request.map(|request| Input::AnsweredEarly {
+                key,
+                gen_,
+                request,
+                reply,
+            }));
+        };
+        while let Some((at, question)) = queue
+            .iter()
+            .enumerate()
+            .find_map(|(at, it)| Some((at, Question::read(it)?)))
+        {
+            let request = queue.remove(at);
+            let is_it =
+                |it: &Request| call::of_handler(it).is_some_and(|it| it.number == question.number);
+            if question.refuses
+                && let Some(at) = queue.iter().position(is_it)
+            {
+                answer(
+                    queue.remove(at),
+                    call::failed(&CallFailure::Passing(Passing::Loop)),
+                );
+            }
+            let whom = (queue.iter().any(is_it), way.open_calls.of(&place.1));
+            answer(request, call::answered(&whom).unwrap_or_default());
+        }
+        answers
+    }
+
+    /// Begins to handle the oldest request and returns it, unless a handler runs.
+    pub(super) fn begin(&mut self, place: &Place) -> Option<Request> {
+        let slot = self
+            .slots
+            .get_mut(place)
+            .filter(|slot| slot.task.is_none())?;
+        let (request, mut server) = (slot.queue.pop_front()?, slot.server.take()?);
+        let (place, gen_, node, begun) = (
+            place.clone(),
+            slot.gen_,
+            Rc::clone(&slot.node),
+            request.clone(),
+        );
+        slot.task = Some(self.handlers.spawn(Box::pin(async move {
+            let instance = Instance::new(place.1.clone(), gen_, 0);
+            let served = server.handle(&instance, &node, &request).await;
+            Ended(
+                Handled {
+                    place,
+                    gen_,
+                    served,
+                },
+                server,
+            )
+        })));
+        Some(begun)
+    }
+
+    /// Polls a handler. Returns its outcome if it has ended now.
+    pub(super) fn poll(&mut self, task: TaskId) -> Option<Handled> {
+        let Ended(handled, server) = self.handlers.poll(task)?;
+        let slot = self
+            .slots
+            .get_mut(&handled.place)
+            .expect("a task ends with its slot");
+        (slot.server, slot.task) = (Some(server), None);
+        Some(handled)
+    }
+
+    /// A server whose handler waits for something outside of the world. None while any handler waits for the world: it may hold a lock
+    /// that the others want.
+    pub(super) fn stuck(&self) -> Option<&Key> {
+        if self.handlers.is_empty() {
+            return None;
+        }
+        let mut running = self.slots.iter().filter(|(_, slot)| slot.task.is_some());
+        let is_stuck = !running.clone().any(|(_, slot)| slot.way.is_awaited());
+        running.next().filter(|_| is_stuck).map(|((_, key), _)| key)
+    }
+}

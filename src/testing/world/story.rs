@@ -1,0 +1,254 @@
+//! Tells what happened in a run, in the words of the user's program. The course of a run does not depend on this file.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Write;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
+
+use crate::call::{self, Operation};
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::part::Backup;
+use crate::protocol::types::Key;
+
+use super::agenda::BEGIN_MS;
+use super::port::{Place, Port};
+use super::servers::Types;
+
+/// How many lines are kept.
+const LINES_MAX: usize = 10_000;
+
+/// How many lines a short story has.
+const SHORT_LINES: usize = 40;
+
+/// How many of them are the last ones of the run.
+const LAST_LINES: usize = 12;
+
+struct Line {
+    at_ms: u64,
+    /// Whether it tells of a fault, or of a handler that runs again or fails.
+    is_marked: bool,
+    text: String,
+}
+
+/// The latest lines of one run.
+pub(super) struct Story {
+    port: Arc<Port>,
+    types: Types,
+    lines: VecDeque<Line>,
+    forgotten: usize,
+    /// For the hash of each call: how often it was made and not handled yet. A run beyond these is a repetition.
+    unhandled: BTreeMap<u64, u32>,
+}
+
+impl Story {
+    pub(super) fn new(port: &Arc<Port>, types: Types) -> Self {
+        Self {
+            port: Arc::clone(port),
+            types,
+            lines: VecDeque::new(),
+            forgotten: 0,
+            unhandled: BTreeMap::new(),
+        }
+    }
+
+    /// The message for a run that failed.
+    pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
+        let seed = self.port.seed;
+        let mut text = format!("seed {seed}: {reason}\n\n");
+        let mut told: Vec<usize> = (0..self.lines.len()).rev().collect();
+        if !is_whole {
+            told.sort_by_key(|at| self.distance(*at));
+            told.truncate(SHORT_LINES);
+        }
+        told.sort_unstable();
+        let mut next = 0;
+        for at in told {
+            let left_out = self.forgotten + at - next;
+            if left_out > 0 {
+                let _ = writeln!(text, "{:>12}   ({left_out} more)", "…");
+            }
+            next += left_out + 1;
+            let line = &self.lines[at];
+            let mark = if line.is_marked { '!' } else { ' ' };
+            let _ = writeln!(
+                text,
+                "{:>12} {mark} {}",
+                time(line.at_ms - BEGIN_MS),
+                line.text
+            );
+        }
+        if !is_whole {
+            let _ = write!(
+                text,
+                "\nThe seeds {seed}..{} repeat this run, and tell all of it.",
+                seed + 1
+            );
+        }
+        text
+    }
+
+    pub(super) fn tell(&mut self, text: String) {
+        self.add(false, text);
+    }
+
+    pub(super) fn mark(&mut self, text: String) {
+        self.add(true, text);
+    }
+
+    pub(super) fn name(&self, key: &Key) -> String {
+        format!(
+            "{} '{}'",
+            self.types.name_of(key).unwrap_or("the server"),
+            key.name()
+        )
+    }
+
+    /// Tells that a server, or the test, "calls" or "casts to" another one.
+    pub(super) fn sent(&mut self, from: Option<&Place>, verb: &str, key: &Key, request: &Request) {
+        let Some(what) = asked(request) else { return };
+        // All tries under one id are one call.
+        let more = u32::from(!request.once);
+        self.unhandled
+            .entry(identity(key, request))
+            .and_modify(|it| *it += more)
+            .or_insert(1);
+        self.tell(format!(
+            "{} {verb} {}: {what}",
+            self.caller(from),
+            self.name(key)
+        ));
+    }
+
+    /// Tells that a server with this backup gets to a request.
+    pub(super) fn begun(&mut self, (node, key): &Place, request: &Request, backup: &[u8]) {
+        let Ok(mut backup) = Backup::read(backup, 0) else {
+            return;
+        };
+        let (what, identity) = match (Operation::read(request.call()), asked(request)) {
+            (Some(Operation::Timer), _) => {
+                let Some(timer) = backup.due_timer(request) else {
+                    return;
+                };
+                let what = match timer.name.as_str() {
+                    "" => format!("{} of its timer", value(&timer.call)),
+                    name => format!("{} of its timer '{name}'", value(&timer.call)),
+                };
+                (what, hash((key, &timer.name, timer.time())))
+            }
+            (_, Some(what)) => (what, identity(key, request)),
+            (_, None) => return,
+        };
+        let (server, node) = (self.name(key), &node.name);
+        if backup.of_retry(request).is_some() {
+            return self.tell(format!("{server} on {node} knows {what} by its id"));
+        }
+        match self.unhandled.entry(identity).or_insert(1) {
+            0 => self.mark(format!("{server} on {node} handles {what} again")),
+            unhandled => {
+                *unhandled -= 1;
+                self.tell(format!("{server} on {node} handles {what}"));
+            }
+        }
+    }
+
+    /// Tells if a handler has failed. Nobody else hears that of a cast or a timer.
+    pub(super) fn ended(&mut self, key: &Key, outcome: &[u8]) {
+        if call::failure(outcome).is_some() && !call::is_refusal(outcome) {
+            self.mark(format!("{} fails: {}", self.name(key), shown(outcome)));
+        }
+    }
+
+    pub(super) fn answered(
+        &mut self,
+        to: Option<&Place>,
+        key: &Key,
+        outcome: &Result<Blob, CallError>,
+    ) {
+        let (caller, server) = (self.caller(to), self.name(key));
+        match outcome {
+            Ok(outcome) => self.tell(format!("{server} answers {caller}: {}", shown(outcome))),
+            Err(error) => self.mark(format!("{caller} gets no answer from {server}: {error:?}")),
+        }
+    }
+
+    fn caller(&self, from: Option<&Place>) -> String {
+        from.map_or_else(|| "the test".to_owned(), |(_, key)| self.name(key))
+    }
+
+    fn add(&mut self, is_marked: bool, text: String) {
+        if self.lines.len() == LINES_MAX {
+            self.lines.pop_front();
+            self.forgotten += 1;
+        }
+        let at_ms = self.port.now_ms();
+        self.lines.push_back(Line {
+            at_ms,
+            is_marked,
+            text,
+        });
+    }
+
+    /// How far a line is from a marked one, or from the last ones. A short story has the nearest.
+    fn distance(&self, at: usize) -> usize {
+        let matters = |at: usize| at + LAST_LINES >= self.lines.len() || self.lines[at].is_marked;
+        (0..SHORT_LINES)
+            .find(|by| matters(at + by) || matters(at.saturating_sub(*by)))
+            .unwrap_or(SHORT_LINES)
+    }
+}
+
+/// Shows the answer or the error in an outcome.
+pub(crate) fn shown(outcome: &[u8]) -> String {
+    call::read_outcome(outcome).map_or_else(|error| error.to_string(), value)
+}
+
+/// What a request asks, if the user's code has made it.
+fn asked(request: &Request) -> Option<String> {
+    match Operation::read(request.call())? {
+        Operation::Call { call, .. } => Some(value(call)),
+        Operation::Delete => Some("delete()".to_owned()),
+        Operation::Timers => Some("timers()".to_owned()),
+        Operation::Timer | Operation::Whom | Operation::Version => None,
+    }
+}
+
+/// Shows an encoded value. A variant looks as in Rust: `Buy(7, -)` for `{"Buy": [7, -]}`.
+pub(crate) fn value(encoded: &[u8]) -> String {
+    let text = encoding::show(encoded);
+    let variant = || {
+        let (name, fields) = text
+            .strip_prefix("{\"")?
+            .strip_suffix('}')?
+            .split_once("\": ")?;
+        let listed = fields.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+        // MessagePack writes a variant as a map with one entry.
+        let is_variant = encoded[0] == 0x81 && name.starts_with(char::is_uppercase);
+        is_variant.then(|| format!("{name}({})", listed.unwrap_or(fields)))
+    };
+    variant().unwrap_or(text)
+}
+
+fn identity(key: &Key, request: &Request) -> u64 {
+    match request.ids().once {
+        Some(id) => hash((key, id)),
+        None => hash((key, request.call(), request.made_ms)),
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
+/// Shows a duration as a stopwatch does.
+fn time(ms: u64) -> String {
+    let (seconds, ms) = (ms / 1_000, ms % 1_000);
+    format!(
+        "{}:{:02}:{:02}.{ms:03}",
+        seconds / 3_600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}

@@ -1,0 +1,82 @@
+//! Polls futures on this thread, in an order that depends only on which of them were woken.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use tokio::task::coop::unconstrained;
+
+use crate::sync::lock;
+
+/// The name of a task.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TaskId(u64);
+
+/// Tasks that each end with a `T`.
+pub(super) struct Tasks<'a, T> {
+    running: BTreeMap<TaskId, (LocalBoxFuture<'a, T>, Waker)>,
+    woken: Arc<Mutex<BTreeSet<TaskId>>>,
+    spawned: u64,
+}
+
+struct Bell(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        lock(&self.1).insert(self.0);
+    }
+}
+
+impl<'a, T> Tasks<'a, T> {
+    pub(super) fn new() -> Self {
+        Self {
+            running: BTreeMap::new(),
+            woken: Arc::default(),
+            spawned: 0,
+        }
+    }
+
+    pub(super) fn spawn(&mut self, task: LocalBoxFuture<'a, T>) -> TaskId {
+        self.spawned += 1;
+        let id = TaskId(self.spawned);
+        let waker = Waker::from(Arc::new(Bell(id, Arc::clone(&self.woken))));
+        waker.wake_by_ref();
+        self.running.insert(id, (task, waker));
+        id
+    }
+
+    pub(super) fn abort(&mut self, id: TaskId) {
+        self.running.remove(&id);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// Wakes all tasks. Inside of a runtime, tokio's `yield_now` leaves its wake to that runtime, whose thread we block.
+    pub(super) fn wake_all(&self) {
+        lock(&self.woken).extend(self.running.keys());
+    }
+
+    pub(super) fn has_woken(&self) -> bool {
+        !lock(&self.woken).is_empty()
+    }
+
+    pub(super) fn take_woken(&self) -> BTreeSet<TaskId> {
+        std::mem::take(&mut lock(&self.woken))
+    }
+
+    /// Polls a task once. Returns its result if it has ended now.
+    pub(super) fn poll(&mut self, id: TaskId) -> Option<T> {
+        let (task, waker) = self.running.get_mut(&id)?;
+        // Inside of a runtime, tokio's channels would stop when the budget of the outer task is spent.
+        let Poll::Ready(result) = unconstrained(task).poll_unpin(&mut Context::from_waker(waker))
+        else {
+            return None;
+        };
+        self.running.remove(&id);
+        Some(result)
+    }
+}

@@ -1,0 +1,229 @@
+//! Refusals, time, retries, names and streams of answers, as the hall of a theatre uses them.
+
+mod following;
+mod names;
+mod refusals;
+mod retries;
+mod time;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::TryStreamExt;
+use serde::{Deserialize, Serialize};
+use statekeeper::testing::Cluster;
+use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
+use tokio::time::{sleep, timeout};
+
+use crate::support::PATIENCE;
+
+type Res = Result<(), BoxError>;
+
+const MOMENT: Duration = Duration::from_millis(20);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// All nodes of a test share one.
+#[derive(Clone, Default)]
+struct Hall {
+    /// The time that each run of `Stall`, `Round` and `Ask` saw.
+    runs: Arc<Mutex<Vec<SystemTime>>>,
+    /// Whether `Stall` goes on.
+    is_open: Arc<AtomicBool>,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+struct Seats {
+    taken: BTreeSet<u32>,
+    notes: Vec<(String, SystemTime)>,
+}
+
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+enum Refusal {
+    Taken(u32),
+    Empty,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    /// Takes all of these seats, or none. Each gets a timer, and a note in the hall "office".
+    Take(Vec<u32>, ReplyTo<Result<usize, Refusal>>),
+    Taken(ReplyTo<Result<usize, Refusal>>),
+    Show(ReplyTo<Seats>),
+    Set(Vec<(String, When)>, ReplyTo<SystemTime>),
+    Note(String),
+    /// Of three rounds, one fails, one panics, and one makes a note.
+    Round,
+    /// Calls a server that nobody hosts.
+    Ask,
+    /// Waits until the hall is open, and makes a note.
+    Stall(ReplyTo<SystemTime>),
+    Fail(ReplyTo<()>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum When {
+    After(Duration),
+    At(SystemTime),
+    Every(Duration),
+    FullHours,
+    Unnamed(Duration),
+    Asking,
+    Never,
+}
+
+impl GenServer for Hall {
+    const NAME: &'static str = "hall";
+    type State = Seats;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<Seats, BoxError> {
+        Ok(Seats::default())
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        call: Call,
+        seats: &mut Seats,
+    ) -> Result<Answer, BoxError> {
+        let note = |seats: &mut Seats, text: &str| {
+            seats.notes.push((text.to_owned(), cx.now()));
+            Ok(Answer::NONE)
+        };
+        if matches!(call, Call::Round | Call::Ask | Call::Stall(_)) {
+            self.runs.lock().expect("a lock").push(cx.now());
+        }
+        match call {
+            Call::Take(wanted, to) => {
+                for seat in wanted {
+                    if !seats.taken.insert(seat) {
+                        return to.refuse(Refusal::Taken(seat));
+                    }
+                    let told = || Call::Note(seat.to_string());
+                    cx.timer(seat.to_string()).after(HOUR, told())?;
+                    cx.server::<Self>("office").cast(told())?;
+                }
+                to.reply(&Ok(seats.taken.len()))
+            }
+            Call::Taken(to) => {
+                let count = Some(seats.taken.len()).filter(|count| *count > 0);
+                to.reply_or_refuse(count.ok_or(Refusal::Empty))
+            }
+            Call::Show(to) => to.reply(seats),
+            Call::Set(timers, to) => {
+                for (name, when) in timers {
+                    let (timer, call) = (cx.timer(&name), Call::Note(name));
+                    match when {
+                        When::After(delay) => timer.after(delay, call)?,
+                        When::At(time) => timer.at(time, call)?,
+                        When::Every(period) => timer.every(period, Call::Round)?,
+                        When::FullHours => timer.every_from(SystemTime::UNIX_EPOCH, HOUR, call)?,
+                        When::Unnamed(delay) => cx.send_after(delay, call)?,
+                        When::Asking => timer.after(Duration::ZERO, Call::Ask)?,
+                        When::Never => timer.cancel(),
+                    }
+                }
+                to.reply(&cx.now())
+            }
+            Call::Note(text) => note(seats, &text),
+            Call::Round => match self.runs().len() % 3 {
+                1 => Err("no luck".into()),
+                2 => panic!("no luck at all"),
+                _ => note(seats, "round"),
+            },
+            Call::Ask => {
+                cx.server::<Unhosted>("nobody").call(|to| to).await?;
+                Ok(Answer::NONE)
+            }
+            Call::Stall(to) => {
+                until(|| self.is_open.load(SeqCst)).await;
+                note(seats, "stalled").and_then(|_| to.reply(&cx.now()))
+            }
+            Call::Fail(_) => Err("as asked".into()),
+        }
+    }
+}
+
+struct Unhosted;
+
+impl GenServer for Unhosted {
+    const NAME: &'static str = "unhosted";
+    type State = ();
+    type Call = ReplyTo<()>;
+
+    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        to: ReplyTo<()>,
+        (): &mut (),
+    ) -> Result<Answer, BoxError> {
+        to.reply(&())
+    }
+}
+
+impl Hall {
+    async fn solo(&self) -> Result<Node, BoxError> {
+        Ok(Node::builder("theatre")
+            .register(self.clone())
+            .solo()
+            .start()
+            .await?)
+    }
+
+    /// Three nodes. The first one has the opera.
+    async fn cluster(&self) -> Result<Cluster, BoxError> {
+        let hall = self.clone();
+        let cluster = Cluster::start(3, move |config| {
+            Node::builder(config).register(hall.clone())
+        })
+        .await?;
+        opera(&cluster.node(0)).call(Call::Show).await?;
+        Ok(cluster)
+    }
+
+    fn runs(&self) -> Vec<SystemTime> {
+        self.runs.lock().expect("a lock").clone()
+    }
+}
+
+fn opera(node: &Node) -> Server<Hall> {
+    node.server("opera").retry_for(PATIENCE)
+}
+
+async fn take(hall: &Server<Hall>, seats: &[u32]) -> Result<usize, Refusal> {
+    let answer = hall.call(|to| Call::Take(seats.to_vec(), to)).await;
+    answer.expect("the hall answers")
+}
+
+/// Waits until the hall has so many notes.
+async fn notes(hall: &Server<Hall>, count: usize) -> Result<Vec<(String, SystemTime)>, BoxError> {
+    let mut states = hall.follow(Call::Show);
+    let enough = async {
+        while let Some(Seats { notes, .. }) = states.try_next().await? {
+            if notes.len() >= count {
+                return Ok(notes);
+            }
+        }
+        Err("the node has left".into())
+    };
+    timeout(PATIENCE, enough).await?
+}
+
+async fn timer_names(hall: &Server<Hall>) -> Result<Vec<String>, BoxError> {
+    Ok(hall.timers().await?.into_iter().map(|it| it.name).collect())
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let holds = async {
+        while !condition() {
+            sleep(MOMENT).await;
+        }
+    };
+    timeout(PATIENCE, holds).await.expect("it happens");
+}

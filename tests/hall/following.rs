@@ -1,0 +1,68 @@
+//! `follow` answers after each change, until the node leaves.
+
+use futures_util::{FutureExt, StreamExt};
+use statekeeper::CallError;
+
+use super::*;
+
+#[tokio::test]
+async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> Res {
+    let cluster = Hall::default().cluster().await?;
+    let hall = |node| cluster.node(node).server::<Hall>("new").retry_for(PATIENCE);
+    let mut counts = hall(2).with_id("ignored").follow(Call::Taken);
+    assert_eq!(counts.try_next().await?, Some(Err(Refusal::Empty)));
+    let mut far = opera(&cluster.node(2)).follow(Call::Taken);
+    for seat in 1..5 {
+        if seat == 3 {
+            cluster.kill(0).await;
+        }
+        for (hall, counts) in [(hall(1), &mut counts), (opera(&cluster.node(1)), &mut far)] {
+            let taken = take(&hall, &[seat]).await;
+            while timeout(PATIENCE, counts.try_next())
+                .await??
+                .ok_or("it has ended")?
+                != taken
+            {}
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
+    let hall = Hall::default();
+    let cluster = hall.cluster().await?;
+    let node = cluster.node(0);
+    let mut idle = node.server::<Hall>("quiet").follow(Call::Taken);
+    idle.try_next().await?;
+    let busy = tokio::spawn(opera(&node).timeout(HOUR).follow(Call::Stall).count());
+    until(|| !hall.runs().is_empty()).await;
+    let mut leave = Box::pin(node.leave());
+    assert!((&mut leave).now_or_never().is_none());
+    assert_eq!(timeout(PATIENCE, busy).await??, 0);
+    timeout(PATIENCE, idle.try_collect::<Vec<_>>()).await??;
+    assert!(
+        (&mut leave).now_or_never().is_none(),
+        "it waits for the handler"
+    );
+    assert_eq!(opera(&node).follow(Call::Show).count().await, 0);
+    hall.is_open.store(true, SeqCst);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_error_that_will_not_pass_is_the_last_item() -> Res {
+    let node = Hall::default().solo().await?;
+    let all = async |key| {
+        node.server::<Hall>(key)
+            .follow(Call::Fail)
+            .collect::<Vec<_>>()
+            .await
+    };
+    assert!(matches!(
+        all("opera").await[..],
+        [Err(CallError::Failed(_))]
+    ));
+    assert!(matches!(all("").await[..], [Err(CallError::Key(_))]));
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! A handler refuses with a type, and changes nothing.
+
+use statekeeper::Outcome;
+
+use super::*;
+
+#[tokio::test]
+async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
+    let node = Hall::default().solo().await?;
+    let hall = opera(&node);
+    assert_eq!(take(&hall, &[1]).await, Ok(1));
+    assert_eq!(take(&hall, &[2, 1]).await, Err(Refusal::Taken(1)));
+    assert_eq!(take(&hall, &[3]).await, Ok(2));
+    assert_eq!(timer_names(&hall).await?, ["1", "3"]);
+    let told = notes(&node.server("office"), 2).await?;
+    assert!(told.iter().all(|(seat, _)| seat != "2"), "{told:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_stranger_who_is_refused_creates_no_server() -> Res {
+    let node = Hall::default().solo().await?;
+    for n in 0..20 {
+        let hall = node.server::<Hall>(&format!("guess {n}"));
+        assert_eq!(hall.call(Call::Taken).await?, Err(Refusal::Empty));
+        assert_eq!(
+            take(&hall.with_id(n), &[4, 4]).await,
+            Err(Refusal::Taken(4))
+        );
+    }
+    assert_eq!(node.server::<Hall>("asked for timers").timers().await?, []);
+    assert_eq!(node.keys::<Hall>().try_next().await?, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> Res {
+    let cluster = Hall::default().cluster().await?;
+    let ask = async |node| {
+        opera(&cluster.node(node))
+            .with_id("asked")
+            .call(Call::Taken)
+            .await
+    };
+    assert_eq!(ask(1).await?, Err(Refusal::Empty));
+    cluster.kill(0).await;
+    let hall = opera(&cluster.node(1));
+    assert_eq!(take(&hall, &[1]).await, Ok(1));
+    assert_eq!(ask(2).await?, Err(Refusal::Empty));
+    for _ in 0..40 {
+        hall.call(Call::Show).await?;
+    }
+    assert_eq!(
+        ask(2).await.map_err(|it| it.outcome()),
+        Err(Outcome::NotDone)
+    );
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! `retry_for` tries until the outcome is known.
+
+use statekeeper::{CallError, Outcome};
+
+use super::*;
+
+#[tokio::test]
+async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
+    let hall = Hall::default();
+    let node = hall.solo().await?;
+    let impatient = opera(&node).timeout(MOMENT);
+    let open_late = async {
+        until(|| !hall.runs().is_empty()).await;
+        // A call that began later has given up, so the first try has, too.
+        let plain = node.server::<Hall>("opera").timeout(10 * MOMENT);
+        assert!(plain.call(Call::Show).await.is_err());
+        hall.is_open.store(true, SeqCst);
+    };
+    tokio::join!(impatient.call(Call::Stall), open_late).0?;
+    impatient.call(Call::Stall).await?;
+    assert_eq!(opera(&node).call(Call::Show).await?.notes.len(), 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
+    let hall = Hall::default();
+    let node = hall.solo().await?;
+    let brief = opera(&node).timeout(HOUR).retry_for(MOMENT);
+    let error = timeout(PATIENCE, brief.call(Call::Stall))
+        .await?
+        .expect_err("it stalls");
+    assert_eq!(
+        (error.outcome(), error.http_status()),
+        (Outcome::Unknown, 504)
+    );
+    hall.is_open.store(true, SeqCst);
+
+    let patient = opera(&node).retry_for(HOUR);
+    let error = timeout(PATIENCE, patient.call(Call::Fail))
+        .await?
+        .expect_err("it fails");
+    assert_eq!(
+        (error.outcome(), error.http_status()),
+        (Outcome::NotDone, 500)
+    );
+    let error = patient
+        .call(|_: ReplyTo<bool>| Call::Show(ReplyTo::NOBODY))
+        .await
+        .expect_err("the type is wrong");
+    assert_eq!(error.outcome(), Outcome::Done);
+
+    node.leave().await?;
+    let error = timeout(PATIENCE, patient.call(Call::Show))
+        .await?
+        .expect_err("the node has left");
+    assert_eq!((error.http_status(), error), (503, CallError::Leaving));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
+    let cluster = Hall::default().cluster().await?;
+    let node = cluster.node(1);
+    cluster.cut(1, 0);
+    cluster.cut(1, 2);
+    let refused = async || {
+        while !matches!(
+            node.server::<Hall>("opera").call(Call::Show).await,
+            Err(CallError::Suspended(_))
+        ) {
+            sleep(MOMENT).await;
+        }
+    };
+    timeout(PATIENCE, refused()).await?;
+    let hall = opera(&node);
+    let (taken, ()) = tokio::join!(take(&hall, &[1]), async { cluster.heal() });
+    assert_eq!(taken, Ok(1));
+    Ok(())
+}

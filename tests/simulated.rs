@@ -1,0 +1,34 @@
+//! A simulation finds the mistakes of a program, and blames no program that has none.
+
+mod handles;
+mod mistakes;
+mod runs;
+mod theatre;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use crate::support::depth::at_depth;
+
+type Res = Result<(), statekeeper::BoxError>;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// The seeds that a correct program must pass.
+fn seeds() -> Range<u64> {
+    0..at_depth(20, 60, 1_000)
+}
+
+/// The message of a run that must fail with these words.
+#[track_caller]
+fn fails_with(words: &[&str], run: impl FnOnce()) -> String {
+    let panic = catch_unwind(AssertUnwindSafe(run)).expect_err("the run fails");
+    let message = *panic.downcast::<String>().expect("it has a message");
+    for word in words {
+        assert!(message.contains(word), "no '{word}' in: {message}");
+    }
+    message
+}
