@@ -54,6 +54,7 @@ pages! {
     upgrades,
     testing,
     web,
+    tracing,
     running,
     deploy,
     coming_from,

@@ -81,6 +81,7 @@ pub mod protocol;
 mod supervisor;
 mod sync;
 pub mod testing;
+mod trace;
 mod wire;
 
 #[doc = "[ractor]: crate::guide::ractor\n"]
@@ -101,6 +102,7 @@ pub use protocol::members::{Failure, Status};
 pub use protocol::part::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
+pub use trace::CallLayer;
 
 /// The examples of the README, compiled.
 #[cfg(doctest)]

@@ -80,8 +80,9 @@ impl NodeBuilder {
     /// keep backups, and vote, like all nodes.
     ///
     /// The task that calls an idle server of the same node runs the handler up to its first wait (as a thread pool's *caller
-    /// runs* policy does), so that no other task has to be woken. Up to there the handler sees the caller's task-locals and
-    /// tracing span. Tasks of the node run all other calls, many in one. A handler that waits goes on in a task of its own.
+    /// runs* policy does), so that no other task has to be woken. Up to there the handler sees the caller's task-locals. Tasks
+    /// of the node run all other calls, many in one. A handler that waits goes on in a task of its own. To see the caller's spans in
+    /// each handler, add a [`CallLayer`](crate::CallLayer).
     ///
     /// So a handler should not compute long or block its thread, as nothing in tokio should: it delays the task that called,
     /// timeouts included, or calls of other nodes, and tokio may leave the network unread meanwhile. Use

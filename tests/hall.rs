@@ -5,6 +5,7 @@ mod names;
 mod refusals;
 mod retries;
 mod time;
+mod traces;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

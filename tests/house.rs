@@ -8,7 +8,7 @@ use syn::UseTree;
 use syn::visit::Visit;
 
 /// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 22] = [
+const LAYERS: [&str; 23] = [
     "panics",
     "sync",
     "log",
@@ -20,6 +20,7 @@ const LAYERS: [&str; 22] = [
     "info",
     "encoding",
     "call",
+    "trace",
     "crash_file",
     "gen_server",
     "guardian",
@@ -271,13 +272,13 @@ fn the_protocol_is_pure() {
     assert!(wrong.is_empty(), "impure:\n{}", wrong.join("\n"));
 }
 
-/// The application's subscriber may panic. Only the macros of `log.rs` contain that.
+/// The application's subscriber may panic. Only the macros of `log.rs` contain that, and `trace.rs` for its spans.
 #[test]
 fn the_library_logs_through_its_own_macros() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut wrong = Vec::new();
     for path in sources(&root) {
-        if ["bin", "log"].contains(&module_of(&root, &path).as_str()) {
+        if ["bin", "log", "trace"].contains(&module_of(&root, &path).as_str()) {
             continue;
         }
         let lines = code(&path).into_iter();

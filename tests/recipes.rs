@@ -286,6 +286,7 @@ fn the_guide_shows_the_recipes_as_they_are_tested() {
         ("recipes/payments", "other_servers"),
         ("recipes/rounds", "timers"),
         ("recipes/database", "databases"),
+        ("recipes/traces", "tracing"),
         ("polls", "web"),
     ] {
         let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");

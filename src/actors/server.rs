@@ -22,6 +22,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry, TimerChange};
 use crate::protocol::types::Epoch;
+use crate::trace::CallSpan;
 
 use super::condemned;
 use super::contain::{contained, discard};
@@ -181,20 +182,22 @@ impl<G: GenServer> AwakeServer<G> {
         request: &Request,
     ) -> Served {
         let name = instance.key.name();
-        let ran = contained(
-            Some(instance.key.hash()),
-            pin!(blocked::timed(
-                this_node.name.as_str(),
+        let span = CallSpan::open(G::NAME, name, request);
+        let ran = {
+            let node = this_node.name.as_str();
+            let timed = pin!(blocked::timed(
+                node,
                 G::NAME,
                 self.run(instance, this_node, request)
-            )),
-        )
-        .await;
+            ));
+            span.around(pin!(contained(Some(instance.key.hash()), timed)))
+                .await
+        };
         let ((ran, casts), health) = match ran {
             Ok(done) => (done, Health::Well),
             Err(reason) => {
                 self.leave_file(instance, this_node, request, &reason);
-                let (ran, health) = self.crash(this_node, name, request, reason);
+                let (ran, health) = span.in_scope(|| self.crash(this_node, name, request, reason));
                 ((ran, Vec::new()), health)
             }
         };

@@ -21,6 +21,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::Cast;
 use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
+use crate::trace::Trace;
 
 use super::tries::{self, RETRIES_MAX, Tries};
 use super::{Context, GenServer, ReplyTo};
@@ -149,7 +150,7 @@ impl<G: GenServer> Server<G> {
             .map_err(CallError::Codec)?;
         let cast = Cast {
             key: key.to_key(),
-            request: self.dated(request, None),
+            request: self.stamped(request, None),
         };
         let cast = match &self.handler {
             Some(handler) => handler.keep(cast),
@@ -293,7 +294,8 @@ impl<G: GenServer> Server<G> {
         let tries = self.once.as_deref();
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
-                self.try_once(key, self.dated(request, tries), tries).await
+                self.try_once(key, self.stamped(request, tries), tries)
+                    .await
             }
             (Ok((key, request)), Some(time)) => Box::pin(self.try_for(key, request, time)).await,
             (Err(error), _) => Err(match tries {
@@ -324,7 +326,7 @@ impl<G: GenServer> Server<G> {
         let tries = self.once.as_deref().unwrap_or(&own);
         let (mut over, mut pauses) = (self.calls.sleep(time), 0);
         loop {
-            let request = self.dated(request.clone(), Some(tries));
+            let request = self.stamped(request.clone(), Some(tries));
             let made_ms = request.made_ms;
             let tried = pin!(self.try_once(key, request, Some(tries)));
             let error = match select(tried, &mut over).await {
@@ -343,11 +345,15 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// Gives a request the time that its handler will see.
-    fn dated(&self, request: Request, tries: Option<&Tries>) -> Request {
+    /// Gives a request the time and the spans that its handler will see.
+    fn stamped(&self, request: Request, tries: Option<&Tries>) -> Request {
         let now_ms = self.calls.now_ms();
         let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
-        Request { made_ms, ..request }
+        Request {
+            made_ms,
+            trace: Trace::of_caller(),
+            ..request
+        }
     }
 
     /// Makes one try. Returns an outcome that has an answer.

@@ -1,5 +1,7 @@
 //! The inputs and outcomes that the driver passes to a part, and the messages between the parts of two nodes.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::super::blob::Blob;
@@ -33,6 +35,9 @@ pub struct Request {
     /// When the client made the call, in milliseconds since 1970. Each copy of the request has the same time. 0 if nobody said.
     #[serde(default, skip_serializing_if = "is_default")]
     pub made_ms: u64,
+    /// The spans of the caller, as the layer above encodes them. No rule reads them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trace: Option<Arc<Blob>>,
 }
 
 impl Request {
@@ -561,7 +566,11 @@ pub const REQUEST_BYTES: usize = 512;
 impl Request {
     /// How many bytes this counts while it waits.
     pub fn weight(&self) -> usize {
-        REQUEST_BYTES + self.payload.len()
+        REQUEST_BYTES + self.content_bytes()
+    }
+
+    fn content_bytes(&self) -> usize {
+        self.payload.len() + self.trace.as_ref().map_or(0, |trace| trace.len())
     }
 }
 
@@ -608,7 +617,7 @@ impl Msg {
                 report: Report::Copy { data, .. },
                 ..
             } => data.len(),
-            Self::Forward { request, .. } => request.payload.len(),
+            Self::Forward { request, .. } => request.content_bytes(),
             Self::Patch(patch) => patch.delta.len(),
             Self::ListKeys { selection, .. } => selection
                 .as_ref()

@@ -231,7 +231,7 @@ enum ToPart {
     Forward {
         key: Key,
         token: u64,
-        request: TracedRequest,
+        request: SureRequest,
     },
     Reply {
         token: u64,
@@ -241,9 +241,9 @@ enum ToPart {
     },
 }
 
-/// A call with a trace, whose answer waits for the disks.
+/// A call whose answer waits for the disks.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct TracedRequest {
+struct SureRequest {
     id: Option<RequestId>,
     payload: Blob,
     once: bool,
@@ -252,7 +252,7 @@ struct TracedRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     made_ms: u64,
     #[serde(default, skip_serializing_if = "is_default")]
-    trace: Option<[u8; 16]>,
+    trace: Option<Blob>,
     #[serde(default, skip_serializing_if = "is_default")]
     waits_for_disks: bool,
 }
@@ -272,7 +272,7 @@ enum NewAnswer {
 }
 
 #[test]
-fn a_call_may_have_a_trace_and_wait_for_the_disks() {
+fn a_call_may_wait_for_the_disks() {
     let key = Key::new(Kind::of("player"), "a");
     let old = Msg::Forward {
         key: key.clone(),
@@ -286,22 +286,22 @@ fn a_call_may_have_a_trace_and_wait_for_the_disks() {
             ..Request::default()
         },
     };
-    let new = |trace, waits_for_disks| ToPart::Forward {
+    let new = |waits_for_disks| ToPart::Forward {
         key: key.clone(),
         token: 9,
-        request: TracedRequest {
+        request: SureRequest {
             id: Some(RequestId(1 << 100)),
             payload: Blob::from(b"a call"),
             once: false,
             again: true,
             span: 300,
             made_ms: 0,
-            trace,
+            trace: None,
             waits_for_disks,
         },
     };
-    assert_eq!(read::<_, Msg>(&new(Some([7; 16]), true)), old);
-    assert_eq!(read::<_, ToPart>(&old), new(None, false));
+    assert_eq!(read::<_, Msg>(&new(true)), old);
+    assert_eq!(read::<_, ToPart>(&old), new(false));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use crate::protocol::site::Site;
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
 use crate::protocol::types::{Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId};
 use crate::protocol::view::View;
+use crate::trace::Trace;
 
 fn id(name: &str) -> NodeId {
     NodeId::new(name, 1_700_000_000_000)
@@ -538,6 +539,17 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
             },
         ),
         ("list the timers", call::timers()),
+        (
+            "a call with the spans of its caller",
+            Request {
+                trace: Trace {
+                    caller: "request{id=7}".to_owned(),
+                    headers: vec![("traceparent".to_owned(), "00".to_owned())],
+                }
+                .encode(),
+                ..call::without_id(b"\x01")
+            },
+        ),
     ];
     for (name, request) in &samples[..5] {
         assert!(call::Operation::read(request.call()).is_some(), "{name}");

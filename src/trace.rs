@@ -1,0 +1,251 @@
+//! How the spans of a caller go with a call to its handler.
+//!
+//! ```text
+//!   caller's spans ── Trace::of_caller ──▶ request ──▶ any node ── CallSpan::open ──▶ span "call", around the handler
+//! ```
+//!
+//! A span means nothing in another process, so its fields travel as text, and the context of OpenTelemetry as headers. A handler on the
+//! caller's node gets them in the same way: what the log shows does not depend on where a server lives.
+//!
+//! The subscriber belongs to the application. If it panics, the span is lost, and the call goes on.
+
+mod fields;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use serde::{Deserialize, Serialize};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Dispatch, Span, Subscriber, dispatcher, field};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::Context;
+use tracing_subscriber::registry::LookupSpan;
+
+use crate::call::Operation;
+use crate::log::one_line;
+use crate::panics::caught;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::growing;
+
+use fields::{CALL_TARGET, Fields, TEXT_BYTES_MAX};
+
+/// The most bytes of headers that go with a call. Longer headers are left out before shorter ones.
+const HEADER_BYTES_MAX: usize = 2_048;
+
+/// What a header counts besides its name and value: their two lengths.
+const LENGTH_BYTES: usize = 4;
+
+/// The longest trace that a node reads. It leaves room for what later releases add.
+const TRACE_BYTES_MAX: usize = 2 * (TEXT_BYTES_MAX + HEADER_BYTES_MAX);
+
+/// Whether some subscriber of this process has the layer. Until then, a call pays for two reads of this.
+static IS_IN_USE: AtomicBool = AtomicBool::new(false);
+
+type Headers = HashMap<String, String>;
+type Inject = Box<dyn Fn(&Span, &mut Headers) + Send + Sync>;
+type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
+
+/// A layer for your `tracing` subscriber, by which the spans of a caller go with each call and cast to its handler, on any node.
+///
+/// ```
+/// use tracing_subscriber::prelude::*;
+///
+/// tracing_subscriber::fmt().finish().with(statekeeper::CallLayer::new()).init();
+/// ```
+///
+/// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key` and `caller`. See
+/// [tracing](crate::guide::tracing).
+#[must_use = "a layer does nothing until a subscriber has it"]
+pub struct CallLayer {
+    /// [`fields::text`] for the type of the subscriber that has this layer.
+    text: fn(&Dispatch, &Id) -> Option<String>,
+    inject: Inject,
+    extract: Extract,
+}
+
+impl CallLayer {
+    /// A layer that sends the fields of the caller's spans.
+    pub fn new() -> Self {
+        Self {
+            text: |_, _| None,
+            inject: Box::new(|_, _| {}),
+            extract: Box::new(|_, _| {}),
+        }
+    }
+
+    /// Sends headers with each call, as HTTP does for distributed traces. `inject` writes them for the span of the caller. `extract` gets
+    /// them with the new span of the handler, before that is entered.
+    ///
+    /// The map is an `Injector` and an `Extractor` of OpenTelemetry, so this works with any of its releases: see
+    /// [tracing](crate::guide::tracing#opentelemetry). The headers have 2 KiB together; the longest ones are left out.
+    pub fn propagate(
+        self,
+        inject: impl Fn(&Span, &mut HashMap<String, String>) + Send + Sync + 'static,
+        extract: impl Fn(&Span, &HashMap<String, String>) + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            inject: Box::new(inject),
+            extract: Box::new(extract),
+            ..self
+        }
+    }
+}
+
+impl Default for CallLayer {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for CallLayer {
+    fn on_layer(&mut self, _: &mut S) {
+        self.text = fields::text::<S>;
+        IS_IN_USE.store(true, Relaxed);
+    }
+
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, cx: Context<'_, S>) {
+        if let Some(span) = cx.span(id) {
+            let mut fields = Fields::of(attributes.metadata());
+            attributes.record(&mut fields);
+            span.extensions_mut().replace(fields);
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, cx: Context<'_, S>) {
+        if let Some(span) = cx.span(id)
+            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
+        {
+            values.record(fields);
+        }
+    }
+}
+
+impl fmt::Debug for CallLayer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallLayer").finish_non_exhaustive()
+    }
+}
+
+/// What goes with a call.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Trace {
+    /// The spans of the caller with their fields, the outermost first.
+    pub(crate) caller: String,
+    pub(crate) headers: Vec<(String, String)>,
+}
+
+impl Trace {
+    /// The encoded trace of the current span. None without a span, or without the layer.
+    #[inline]
+    pub(crate) fn of_caller() -> Option<Arc<Blob>> {
+        IS_IN_USE.load(Relaxed).then(|| caught(Self::current))??
+    }
+
+    fn current() -> Option<Arc<Blob>> {
+        let span = Span::current();
+        let trace = span.with_subscriber(|(id, subscriber)| {
+            let layer = subscriber.downcast_ref::<CallLayer>()?;
+            let mut headers = Headers::new();
+            (layer.inject)(&span, &mut headers);
+            let caller = (layer.text)(subscriber, id).unwrap_or_default();
+            let headers = shortest(headers);
+            Some(Self { caller, headers })
+        });
+        trace??.encode()
+    }
+
+    pub(crate) fn encode(&self) -> Option<Arc<Blob>> {
+        let mut bytes = Vec::new();
+        growing::write(self, &mut bytes).ok()?;
+        Some(Arc::new(bytes.into()))
+    }
+
+    /// The trace of a request. It is empty if the request has none, or bytes that no node sends.
+    fn of(request: &Request) -> Self {
+        let bytes = request.trace.as_deref();
+        let bytes = bytes.filter(|bytes| bytes.len() <= TRACE_BYTES_MAX);
+        bytes
+            .and_then(|bytes| growing::read(bytes).ok())
+            .unwrap_or_default()
+    }
+}
+
+/// The shortest headers, as many as a call takes along.
+fn shortest(headers: Headers) -> Vec<(String, String)> {
+    let bytes = |(name, value): &(String, String)| LENGTH_BYTES + name.len() + value.len();
+    let mut headers = Vec::from_iter(headers);
+    headers.sort_by(|a, b| (bytes(a), a).cmp(&(bytes(b), b)));
+    let mut sum = 0;
+    headers.retain(|header| {
+        sum += bytes(header);
+        sum <= HEADER_BYTES_MAX
+    });
+    headers
+}
+
+/// The span in which a server handles one request, if there is one.
+pub(crate) struct CallSpan(Option<Box<Span>>);
+
+impl CallSpan {
+    /// Opens the span for a call, a deletion or the call of a timer, if the subscriber has the layer.
+    #[inline]
+    pub(crate) fn open(server: &str, key: &str, request: &Request) -> Self {
+        let span = || caught(|| Self::span(server, key, request))?;
+        Self(IS_IN_USE.load(Relaxed).then(span).flatten())
+    }
+
+    fn span(server: &str, key: &str, request: &Request) -> Option<Box<Span>> {
+        match Operation::read(request.call())? {
+            Operation::Call { .. } | Operation::Delete | Operation::Timer => {}
+            Operation::Whom | Operation::Version | Operation::Timers => return None,
+        }
+        let subscriber = dispatcher::get_default(Dispatch::clone);
+        let layer = subscriber.downcast_ref::<CallLayer>()?;
+        let Trace { caller, headers } = Trace::of(request);
+        let (key, caller) = (one_line(key), one_line(&caller));
+        let caller = (!caller.is_empty()).then_some(field::display(caller));
+        let span =
+            tracing::info_span!(target: CALL_TARGET, parent: None, "call", %server, %key, caller);
+        if !headers.is_empty() && !span.is_disabled() {
+            (layer.extract)(&span, &headers.into_iter().collect());
+        }
+        Some(Box::new(span))
+    }
+
+    /// Runs code in the span.
+    pub(crate) fn in_scope<T>(&self, code: impl FnOnce() -> T) -> T {
+        // Not `Span::enter`: if one layer panics there, the subscriber has entered the span, and no guard would leave it.
+        self.tell(Dispatch::enter);
+        let result = code();
+        self.tell(Dispatch::exit);
+        result
+    }
+
+    /// Polls a future in the span.
+    pub(crate) async fn around<T>(&self, mut future: Pin<&mut impl Future<Output = T>>) -> T {
+        poll_fn(|cx| self.in_scope(|| future.as_mut().poll(cx))).await
+    }
+
+    #[inline]
+    fn tell(&self, step: fn(&Dispatch, &Id)) {
+        if let Some(span) = &self.0 {
+            caught(|| span.with_subscriber(|(id, subscriber)| step(subscriber, id)));
+        }
+    }
+}
+
+impl Drop for CallSpan {
+    fn drop(&mut self) {
+        if let Some(span) = self.0.take() {
+            caught(|| drop(span));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+//! The fields of spans as text, in the form of tracing's own log: `request{id=7 user="ann"}:buy{seat=12}`.
+
+use std::fmt::{self, Write};
+
+use tracing::field::{Field, Visit};
+use tracing::span::Id;
+use tracing::{Dispatch, Metadata, Subscriber};
+use tracing_subscriber::registry::LookupSpan;
+
+/// The target of the span in which a handler runs.
+pub(super) const CALL_TARGET: &str = "statekeeper::call";
+
+/// The most bytes of text that go with a call. The end is cut off, since the outermost span usually names the request.
+pub(super) const TEXT_BYTES_MAX: usize = 1_024;
+
+/// The most bytes of one value, so that a long one leaves room for the others.
+const VALUE_BYTES_MAX: usize = 256;
+
+/// Ends a text that was cut.
+const CUT: char = '…';
+
+/// The fields of one span. The subscriber keeps them with the span.
+pub(super) struct Fields {
+    /// Whether a handler runs in the span.
+    is_call: bool,
+    /// The spans that came with the call of that handler.
+    caller: String,
+    /// The latest value of each field.
+    values: Vec<(&'static str, String)>,
+}
+
+impl Fields {
+    pub(super) fn of(span: &Metadata<'_>) -> Self {
+        Self {
+            is_call: span.target() == CALL_TARGET,
+            caller: String::new(),
+            values: Vec::new(),
+        }
+    }
+
+    /// Writes the span. That of a handler continues the text of its caller, so a chain of calls reads from left to right.
+    fn write(&self, name: &str, to: &mut impl Write) -> fmt::Result {
+        if !self.caller.is_empty() {
+            write!(to, "{}:", self.caller)?;
+        }
+        to.write_str(name)?;
+        for (at, (name, value)) in self.values.iter().enumerate() {
+            write!(to, "{}{name}={value}", if at == 0 { '{' } else { ' ' })?;
+        }
+        to.write_str(if self.values.is_empty() { "" } else { "}" })
+    }
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let within = |bytes_max| Bounded::collect(bytes_max, |to| write!(to, "{value:?}"));
+        if self.is_call && field.name() == "caller" {
+            self.caller = within(TEXT_BYTES_MAX);
+        } else {
+            self.values.retain(|(name, _)| *name != field.name());
+            self.values.push((field.name(), within(VALUE_BYTES_MAX)));
+        }
+    }
+}
+
+/// The text of a span and of all spans around it, the outermost first. None if the subscriber is no `S`, or does not know the span.
+pub(super) fn text<S>(subscriber: &Dispatch, id: &Id) -> Option<String>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+{
+    let spans = subscriber.downcast_ref::<S>()?.span(id)?.scope();
+    Some(Bounded::collect(TEXT_BYTES_MAX, |to| {
+        let mut separator = "";
+        for span in spans.from_root() {
+            // A filter may hide spans from our layer.
+            if let Some(fields) = span.extensions().get::<Fields>() {
+                to.write_str(separator)?;
+                fields.write(span.name(), to)?;
+                separator = ":";
+            }
+        }
+        Ok(())
+    }))
+}
+
+/// A text that takes no more when it is full. It reports no error, since a `Debug` of the application may panic at one.
+struct Bounded {
+    text: String,
+    /// How many bytes it still takes. None once it was cut.
+    room: Option<usize>,
+}
+
+impl Bounded {
+    fn collect(bytes_max: usize, write: impl FnOnce(&mut Self) -> fmt::Result) -> String {
+        let mut bounded = Self {
+            text: String::new(),
+            room: Some(bytes_max - CUT.len_utf8()),
+        };
+        // A value that cannot be shown leaves what it has written.
+        let _ = write(&mut bounded);
+        bounded.text
+    }
+}
+
+impl Write for Bounded {
+    fn write_str(&mut self, more: &str) -> fmt::Result {
+        let Some(room) = self.room else {
+            return Ok(());
+        };
+        self.room = room.checked_sub(more.len());
+        if self.room.is_some() {
+            self.text.push_str(more);
+        } else {
+            let fitting = (0..=room).rev().find_map(|end| more.get(..end));
+            self.text.push_str(fitting.unwrap_or_default());
+            self.text.push(CUT);
+        }
+        Ok(())
+    }
+}
