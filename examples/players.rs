@@ -6,7 +6,6 @@
 //! ```
 
 use std::error::Error;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +21,13 @@ struct Points(i64);
 /// What a player can be asked.
 #[derive(Serialize, Deserialize)]
 enum Call {
-    Reward(i64, ReplyTo<i64>),
+    Reward(i64, ReplyTo<Result<i64, Robbery>>),
     Total(ReplyTo<i64>),
 }
+
+/// Why a player refuses a reward.
+#[derive(Debug, Serialize, Deserialize)]
+struct Robbery;
 
 impl GenServer for Player {
     const NAME: &'static str = "example.player";
@@ -37,18 +40,15 @@ impl GenServer for Player {
 
     async fn handle_call(
         &self,
-        cx: &Context<Self>,
+        _: &Context<Self>,
         call: Call,
         points: &mut Points,
     ) -> Result<Answer, BoxError> {
         match call {
-            // After an error, the points are as before.
-            Call::Reward(amount, _) if amount < 0 => {
-                Err(format!("{} is to be rewarded, not robbed", cx.key()).into())
-            }
+            Call::Reward(amount, to) if amount < 0 => to.refuse(Robbery),
             Call::Reward(amount, to) => {
                 points.0 = points.0.saturating_add(amount);
-                to.reply(&points.0)
+                to.reply(&Ok(points.0))
             }
             Call::Total(to) => to.reply(&points.0),
         }
@@ -78,17 +78,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// Asks players by their names, wherever they are.
 async fn play(node: &Node) -> Result<(), CallError> {
-    for (player, amount) in [("alice", 5), ("bob", 7), ("alice", 2)] {
+    for (player, amount) in [("alice", 5), ("bob", 7), ("alice", 2), ("bob", -1)] {
         let server = node.server::<Player>(player);
-        let total = server.call(|to| Call::Reward(amount, to)).await?;
-        println!("{player} has {total} points");
+        match server.call(|to| Call::Reward(amount, to)).await? {
+            Ok(total) => println!("{player} has {total} points"),
+            Err(Robbery) => println!("{player} is to be rewarded, not robbed"),
+        }
     }
 
     let bob = node.server::<Player>("bob");
-    match bob.call(|to| Call::Reward(-1, to)).await {
-        Err(CallError::Failed(reason)) => println!("as expected: {reason}"),
-        other => println!("a surprise: {other:?}"),
-    }
     println!("bob still has {} points", bob.call(Call::Total).await?);
 
     if let Some(found) = node.whereis::<Player>("bob").await? {
@@ -102,13 +100,8 @@ async fn play(node: &Node) -> Result<(), CallError> {
 
 /// Serves whoever asks, until nobody else is in the cluster any more.
 async fn serve(node: &Node) {
-    loop {
-        let view = node.view();
-        // Every change of the members is a new epoch; before the first one, nobody has come yet.
-        if view.epoch > Epoch(1) && view.members.len() == 1 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    // Every change of the members is a new epoch; before the first one, nobody has come yet.
+    node.wait_for(|view| view.epoch > Epoch(1) && view.members.len() == 1)
+        .await;
     println!("the others have left; what they had is here until this node ends, too");
 }

@@ -252,6 +252,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_live_list_tells_of_a_vote_and_does_not_hold_up_the_stop() -> Res {
+        tokio::time::timeout(12 * PATIENCE, follow_a_vote_and_stop()).await?
+    }
+
+    async fn follow_a_vote_and_stop() -> Res {
         let (node, addr, served) = start().await?;
         let mut live = send(addr, "GET /polls/tea/live", 0).await?.lines();
         while live.next_line().await?.ok_or("no list")? != "data: {}" {}

@@ -285,8 +285,8 @@ pub(crate) trait Calls: Send + Sync {
     /// The node has stopped.
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError>;
 
-    /// Whether the node has left, or has begun to. No retry helps then.
-    fn has_left(&self) -> bool {
+    /// Whether the node has begun to leave, or has left. No retry helps then.
+    fn is_leaving(&self) -> bool {
         false
     }
 

@@ -306,10 +306,24 @@ impl CallError {
 
     /// Whether the same call may succeed later, or on another node: the cause is in the cluster, not in the call or its handler.
     pub fn is_temporary(&self) -> bool {
-        !matches!(
-            self,
-            Self::Crashed(_) | Self::Failed(_) | Self::Key(_) | Self::Codec(_) | Self::Answer(_)
-        )
+        match self {
+            Self::Crashed(_)
+            | Self::Failed(_)
+            | Self::Key(_)
+            | Self::Codec(_)
+            | Self::Answer(_) => false,
+            Self::Alone
+            | Self::Suspended(_)
+            | Self::OtherCookie(_)
+            | Self::PossibleLoss(_)
+            | Self::Leaving
+            | Self::Loop
+            | Self::Unknown { .. }
+            | Self::Lost
+            | Self::Overloaded
+            | Self::Full
+            | Self::NotHosted => true,
+        }
     }
 
     /// The status with which a web server passes this error on.

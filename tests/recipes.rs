@@ -100,9 +100,11 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
         let to = to.to_owned();
         let pay = |reply| payments::Call::Pay { to, amount, reply };
         match account.call(pay).await {
-            Ok(_) | Err(CallError::Answer(_)) => return true,
-            Err(CallError::Failed(reason)) => {
-                assert_eq!(reason, "the balance is too low");
+            Ok(Ok(_)) | Err(CallError::Answer(_)) => return true,
+            // The account has forgotten why it refused.
+            Err(CallError::Failed(_)) => return false,
+            Ok(Err(refusal)) => {
+                assert_eq!(refusal, payments::Refusal::BalanceTooLow);
                 return false;
             }
             // Two nodes were killed while they had it.

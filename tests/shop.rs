@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use statekeeper::testing::Cluster;
 use statekeeper::{BoxError, Node, Server};
-use store::{Bought, Call, STORE, Store};
+use store::{Call, STORE, Store};
 use tokio::time::{sleep, timeout};
 
 const BACKENDS: [usize; 2] = [0, 1];
@@ -77,7 +77,7 @@ async fn buy(store: Server<Store>) -> u64 {
                 Err(_) => sleep(Duration::from_millis(10)).await,
             }
         };
-        bought += u64::from(answer == Bought::Yes);
+        bought += u64::from(answer.is_ok());
     }
     bought
 }

@@ -43,8 +43,9 @@ struct Problem(CallError);
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let retry = [(axum::http::header::RETRY_AFTER, "1")];
-        let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
+        let status =
+            axum::http::StatusCode::from_u16(self.0.http_status()).expect("it is a status");
+        let retry = (status == 503).then_some([("retry-after", "1")]);
         (status, retry, format!("{}\n", self.0)).into_response()
     }
 }
@@ -115,8 +116,8 @@ async fn converse(
                 };
                 let Said { id, name, text } = serde_json::from_str(&text)?;
                 // A refused line is done, too: the browser must not send it again.
-                let _ = room.call(|to| Call::Say { id, name, text, to }).await?;
-                socket.send(serde_json::json!({ "done": id }).to_string().into()).await?;
+                let refused = room.call(|to| Call::Say { id, name, text, to }).await?.err();
+                socket.send(serde_json::json!({ "done": id, "refused": refused }).to_string().into()).await?;
             }
             changed = room.changed(&mut seen) => {
                 changed?;

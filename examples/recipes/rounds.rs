@@ -1,7 +1,7 @@
 //! A server that asks for a price again and again, also when that fails.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
@@ -52,7 +52,8 @@ impl GenServer for Price {
     ) -> Result<Answer, BoxError> {
         match call {
             Call::Follow(to) => {
-                cx.timer("rounds").every(EVERY, Call::Round)?;
+                cx.timer("rounds")
+                    .every_from(UNIX_EPOCH, EVERY, Call::Round)?;
                 to.reply(&())
             }
             Call::Round => {

@@ -45,14 +45,13 @@ pub(crate) enum Call {
     Buy {
         item: u32,
         order: u64,
-        to: ReplyTo<Bought>,
+        to: ReplyTo<Result<(), Refusal>>,
     },
 }
 
-/// How an order went.
+/// Why an order is refused.
 #[derive(Clone, Copy, Serialize, Deserialize, PartialEq, Eq, Debug)]
-pub(crate) enum Bought {
-    Yes,
+pub(crate) enum Refusal {
     SoldOut,
     NoSuchItem,
 }
@@ -88,27 +87,22 @@ impl GenServer for Store {
         match call {
             Call::All(to) => Ok(to.reply(&stock.items)?.unchanged()),
             Call::Show(id, to) => Ok(to.reply(&stock.items.get(&id).cloned())?.unchanged()),
-            Call::Buy { item, order, to } => to.reply(&stock.buy(item, order)),
+            Call::Buy { item, order, to } => to.reply_or_refuse(stock.buy(item, order)),
         }
     }
 }
 
 impl Stock {
-    fn buy(&mut self, item: u32, order: u64) -> Bought {
+    fn buy(&mut self, item: u32, order: u64) -> Result<(), Refusal> {
         if self.orders.contains(&order) {
-            return Bought::Yes;
+            return Ok(());
         }
-        let Some(item) = self.items.get_mut(&item) else {
-            return Bought::NoSuchItem;
-        };
-        let Some(left) = item.left.checked_sub(1) else {
-            return Bought::SoldOut;
-        };
-        item.left = left;
+        let item = self.items.get_mut(&item).ok_or(Refusal::NoSuchItem)?;
+        item.left = item.left.checked_sub(1).ok_or(Refusal::SoldOut)?;
         if self.orders.len() == ORDERS_MAX {
             self.orders.pop_front();
         }
         self.orders.push_back(order);
-        Bought::Yes
+        Ok(())
     }
 }

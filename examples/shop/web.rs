@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use serde::Deserialize;
 use statekeeper::{CallError, Node, Server};
 
-use super::store::{Bought, Call, Item, STORE, Store};
+use super::store::{Call, Item, Refusal, STORE, Store};
 
 /// For how long the page of an item is shown again.
 const SHOWN: Duration = Duration::from_secs(2);
@@ -165,11 +165,11 @@ async fn buy(
     let bought = store.call(|to| Call::Buy { item, order, to }).await?;
     shop.cache(|cache| cache.shown.remove(&item));
     match bought {
-        Bought::Yes => Ok(Html(page(
+        Ok(()) => Ok(Html(page(
             "<p>Thank you! It is yours.</p><p><a href=/item/all>All items</a></p>",
         ))),
-        Bought::SoldOut => Err(Problem(StatusCode::CONFLICT, "sold out, sorry".to_owned())),
-        Bought::NoSuchItem => Err(no_such_item()),
+        Err(Refusal::SoldOut) => Err(Problem(StatusCode::CONFLICT, "sold out, sorry".to_owned())),
+        Err(Refusal::NoSuchItem) => Err(no_such_item()),
     }
 }
 

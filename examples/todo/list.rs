@@ -77,7 +77,7 @@ impl GenServer for List {
                 Ok(to.reply(&wanted)?.unchanged())
             }
             Call::Change(id, entry, to) => {
-                to.reply_or_refuse(list.remove(id).and(list.put(id, entry)))
+                to.reply_or_refuse(list.remove(id).and_then(|()| list.put(id, entry)))
             }
             Call::Delete(id, to) => to.reply_or_refuse(list.remove(id)),
         }

@@ -147,12 +147,12 @@ impl NodeCalls {
 pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
 
 impl Calls for NodeCalls {
-    fn has_left(&self) -> bool {
+    fn is_leaving(&self) -> bool {
         self.shared.leaving.load(Ordering::Acquire)
     }
 
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        if self.has_left() {
+        if self.is_leaving() {
             return Err(CallError::Leaving);
         }
         let key = key.to_key();
@@ -240,8 +240,8 @@ impl WeakNodeCalls {
 }
 
 impl Calls for WeakNodeCalls {
-    fn has_left(&self) -> bool {
-        self.upgrade().ok().is_none_or(|calls| calls.has_left())
+    fn is_leaving(&self) -> bool {
+        self.upgrade().ok().is_none_or(|calls| calls.is_leaving())
     }
 
     fn backed_up(

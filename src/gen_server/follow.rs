@@ -14,7 +14,7 @@ use crate::error::CallError;
 use super::handle::Server;
 use super::{GenServer, ReplyTo, tries};
 
-/// After so many tries, servers do not wait for each other by chance.
+/// So many errors `Loop` for one answer are a real circle, not chance.
 const LOOPS_MAX: u32 = 10;
 
 impl<G: GenServer> Server<G> {
@@ -39,7 +39,8 @@ impl<G: GenServer> Server<G> {
     /// a row can be equal. The call must change neither state nor timers, or it follows its own changes without end. It has no id.
     ///
     /// # Errors
-    /// The stream waits while an error is [temporary](CallError::is_temporary). Any other error is its last item. A
+    /// The stream waits while an error is [temporary](CallError::is_temporary). Any other error is its last item, and so is
+    /// [`CallError::Loop`] after ten tries. A
     /// [refusal](ReplyTo::refuse) is an answer, so a stream can follow a server that does not exist yet, or no longer. A call that
     /// replies creates the server, also after a deletion.
     pub fn follow<T: DeserializeOwned + Send + 'static>(
@@ -100,10 +101,11 @@ impl<G: GenServer> Server<G> {
         &self,
         mut ask: impl FnMut(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
-        let mut pauses = 0_u32;
+        let (mut pauses, mut loops) = (0_u32, 0);
         loop {
             match self.call(&mut ask).await {
-                Err(CallError::Loop) if pauses >= LOOPS_MAX => return Err(CallError::Loop),
+                Err(CallError::Loop) if loops == LOOPS_MAX => return Err(CallError::Loop),
+                Err(CallError::Loop) => loops += 1,
                 Err(error) if error.is_temporary() => {}
                 known => return known,
             }

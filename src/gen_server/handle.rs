@@ -167,9 +167,12 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn timers(&self) -> Result<Vec<TimerInfo>, CallError> {
-        let server = self.for_reads();
+        let server = Self {
+            retries: self.retries,
+            ..self.for_reads()
+        };
         let request =
-            server.request(|id, waiting| Ok(call::asked_by(&call::timers(), id, waiting)));
+            server.request(|_, waiting| Ok(call::asked_by(&call::timers(), None, waiting)));
         let timers: Vec<ListedTimer> = server.answer(request).await?;
         Ok(timers.into_iter().map(ListedTimer::info).collect())
     }
@@ -312,7 +315,7 @@ impl<G: GenServer> Server<G> {
     /// Whether another try can help. A handler in a circle must end, so that the others of the circle can go on.
     fn may_pass(&self, error: &CallError) -> bool {
         let is_in_circle = *error == CallError::Loop && call::running().is_some();
-        error.is_temporary() && !is_in_circle && !self.calls.has_left()
+        error.is_temporary() && !is_in_circle && !self.calls.is_leaving()
     }
 
     /// Tries until another try cannot help, or the time is over.
@@ -322,7 +325,8 @@ impl<G: GenServer> Server<G> {
         request: Request,
         time: Duration,
     ) -> Result<Blob, CallError> {
-        let own = Tries::new(request.ids().once.expect("retries have an id"));
+        // The request has its id already, if it needs one.
+        let own = Tries::new(RequestId(0));
         let tries = self.once.as_deref().unwrap_or(&own);
         let (mut over, mut pauses) = (self.calls.sleep(time), 0);
         loop {

@@ -17,7 +17,7 @@ pub(super) struct NoOthers {
 
 impl Calls for NoOthers {
     /// No retry helps.
-    fn has_left(&self) -> bool {
+    fn is_leaving(&self) -> bool {
         true
     }
 

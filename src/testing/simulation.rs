@@ -21,7 +21,7 @@ use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
 
-use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World};
+use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World, needs_runtime};
 
 /// Runs a test of your servers in a simulated cluster, once for each seed. The servers call each other, cast and set timers, while nodes
 /// are lost and cut off, servers are killed in the middle of their handlers, and answers and casts get lost.
@@ -97,6 +97,9 @@ impl Simulation {
     /// # Panics
     /// At the first seed with which the test panics, returns an error or does not end, or a handler waits for tokio or I/O. The message has
     /// the seed and a short story. If `seeds` is a single seed, the story has up to 10,000 lines.
+    ///
+    /// The faults avoid losing two nodes with one call, since the cluster would blame the call. If that happens all the same, the run ends
+    /// there, and prints its seed. It is a failure if no run reaches the end of the test.
     #[track_caller]
     pub fn run(&self, seeds: Range<u64>, mut test: impl AsyncFnMut(Sim) -> Result<(), BoxError>) {
         assert!(
@@ -104,6 +107,7 @@ impl Simulation {
             "{seeds:?} has no seed, so nothing would be tested; 7..8 is the seed 7"
         );
         let is_single = seeds.end - seeds.start == 1;
+        let mut has_ended = false;
         for seed in seeds {
             let mut world = World::new(seed, self.types.clone(), false, Planted::NONE);
             let sim = Sim {
@@ -114,7 +118,18 @@ impl Simulation {
             if let Err(reason) = world.run(job(async { test(sim).await }), self.steps_max) {
                 panic!("{}", world.report(&reason, is_single));
             }
+            if world.was_cut_short() {
+                eprintln!(
+                    "seed {seed}: two nodes were lost with one call, so the rest of the test did not run"
+                );
+            } else {
+                has_ended = true;
+            }
         }
+        assert!(
+            has_ended,
+            "no run has reached the end of the test; take more seeds"
+        );
     }
 }
 
@@ -231,7 +246,7 @@ fn job<'a>(code: impl Future<Output = Result<(), BoxError>> + 'a) -> Job<'a> {
                 "the test returned an error: {error}\nA fault can do this to any call. Call with 'retry_for', or after 'sim.settle()'."
             ),
             Ok(Err(error)) => format!("the test returned an error: {error}"),
-            Err(panic) if panic.contains("Tokio 1.x") => format!("{panic}\n{NO_RUNTIME}"),
+            Err(panic) if needs_runtime(&panic) => format!("{panic}\n{NO_RUNTIME}"),
             Err(panic) => panic,
         })
     })

@@ -40,7 +40,7 @@ use tasks::Tasks;
 
 pub(super) use agenda::BEGIN_MS;
 pub(super) use port::{Order, Port};
-pub(super) use servers::{Types, this_node};
+pub(super) use servers::{Types, needs_runtime, this_node};
 pub(super) use story::{shown, value};
 
 /// How many steps a run may take, unless the test says otherwise.
@@ -80,12 +80,12 @@ pub(super) struct World {
 }
 
 impl World {
-    /// `is_lone`: a server reaches no others, and its timers do not ring.
-    pub(super) fn new(seed: u64, types: Types, is_lone: bool, planted: Planted) -> Self {
+    /// `is_single_server`: a server reaches no others, and its timers do not ring.
+    pub(super) fn new(seed: u64, types: Types, is_single_server: bool, planted: Planted) -> Self {
         let port = Port::new(seed);
         Self {
             _tables: FixedTables::begin(),
-            driver: Driver::new(&port, types, is_lone, planted),
+            driver: Driver::new(&port, types, is_single_server, planted),
             spawned: Rc::default(),
             sleepers: Agenda::new(),
             settlers: Agenda::new(),
@@ -113,6 +113,11 @@ impl World {
         let result = caught(|| self.take_steps(test, steps_max));
         self.port.close();
         result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
+    }
+
+    /// Whether the run has ended before its test, through no fault of the program.
+    pub(super) fn was_cut_short(&self) -> bool {
+        matches!(self.driver.stop, Some(Stop::Condemned))
     }
 
     /// The message for a run that failed: its seed, the reason, and the whole story or a short one.

@@ -17,8 +17,8 @@ fn a_day_of_rounds_and_a_year_without_any_take_few_steps() {
         opera.call(|to| Call::Every(HOUR, to)).await?;
         sim.sleep(24 * HOUR + MINUTE).await;
         assert_eq!(opera.call(Call::Count).await?, 24);
-        sim.settle().await;
         assert_eq!(opera.timers().await?[0].due, begun + 25 * HOUR);
+        sim.settle().await;
         sim.resume_faults();
         assert!(opera.delete().await?);
         let next_year = sim.now() + 365 * 24 * HOUR;

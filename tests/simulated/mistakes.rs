@@ -102,7 +102,11 @@ fn accounts_that_pay_each_other_as_the_guide_says_lose_no_money() {
             sim.spawn(async move {
                 for amount in 1..=3 {
                     let to = names[(at + 1) % 3].to_owned();
-                    from.call(|reply| Call::Pay { to, amount, reply }).await?;
+                    assert!(
+                        from.call(|reply| Call::Pay { to, amount, reply })
+                            .await?
+                            .is_ok()
+                    );
                     own.sleep(Duration::from_millis(own.random(0..1_000))).await;
                 }
                 Ok(())

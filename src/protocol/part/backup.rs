@@ -153,7 +153,8 @@ impl Backup {
     /// The timer that a request rings, unless it has rung already.
     pub fn due_timer(&mut self, request: &Request) -> Option<&Timer> {
         let call = request.condemned().map_or(request.call(), |(_, call)| call);
-        let timer = requests::time_of(call).and_then(|due| self.timers.meant(due, request.made_ms));
+        let timer =
+            requests::time_of(call).and_then(|due| self.timers.rung_by(due, request.made_ms));
         self.rung = timer.map(|_| Rung::Unread);
         timer
     }

@@ -84,7 +84,7 @@ impl Schedule {
 
     /// The first timer, if a request for the time `due`, made at `now`, rings it. A home of 0.2.2 knows only the timer without a name, and
     /// sends its own time as `due`. So any later time rings that timer.
-    pub(super) fn meant(&self, due: u64, now: u64) -> Option<&Timer> {
+    pub(super) fn rung_by(&self, due: u64, now: u64) -> Option<&Timer> {
         let first = self.0.first()?;
         (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
     }
@@ -137,7 +137,7 @@ impl Schedule {
             }
             self.0.push(timer);
         } else if rung == Rung::Condemned {
-            // They were due when the nodes died, but nobody had their calls.
+            // The other timers are put off, so that they are not blamed for these losses.
             self.0.iter_mut().for_each(|other| put_off(other, soon));
         } else if timer.every > 0 {
             (timer.due, timer.late) = (timer.time().saturating_add(timer.every), 0);

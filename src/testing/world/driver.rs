@@ -20,7 +20,7 @@ use super::clients::{Client, Clients, Followers, Open, outcome_of};
 use super::faults::{Fault, Faults, Moment};
 use super::nodes::{News, Nodes};
 use super::port::{Place, Port, Reply};
-use super::servers::{Handled, Servers, Types};
+use super::servers::{Handled, Servers, Types, needs_runtime};
 use super::story::{Story, shown};
 use super::timers::Timers;
 
@@ -51,7 +51,7 @@ enum Event {
 pub(super) struct Driver {
     port: Arc<Port>,
     /// Whether casts are dropped, and timers do not ring.
-    is_lone: bool,
+    is_single_server: bool,
     nodes: Nodes,
     clients: Clients,
     timers: Timers,
@@ -67,17 +67,22 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(port: &Arc<Port>, types: Types, is_lone: bool, planted: Planted) -> Self {
+    pub(super) fn new(
+        port: &Arc<Port>,
+        types: Types,
+        is_single_server: bool,
+        planted: Planted,
+    ) -> Self {
         Self {
             port: Arc::clone(port),
-            is_lone,
+            is_single_server,
             nodes: Nodes::new(port, planted),
             clients: Clients::new(),
             timers: Timers::default(),
             events: Agenda::new(),
             ticks: 0,
             returned_ms: 0,
-            servers: Servers::new(port, types.clone(), is_lone),
+            servers: Servers::new(port, types.clone(), is_single_server),
             followers: Followers::default(),
             faults: Faults::new(port),
             story: Story::new(port, types),
@@ -128,8 +133,11 @@ impl Driver {
     }
 
     pub(super) fn tick(&mut self) {
-        self.nodes
-            .tick(if self.is_lone { 0 } else { self.port.now_ms() });
+        self.nodes.tick(if self.is_single_server {
+            0
+        } else {
+            self.port.now_ms()
+        });
         self.take_news();
         self.ticks += 1;
         if self.ticks.is_multiple_of(ASKED_AGAIN_MS / TICK_MS) {
@@ -228,10 +236,9 @@ impl Driver {
         let (node, key) = &place;
         if let Ran::Done { reply, data } = &ran {
             self.story.ended(key, reply);
-            if !self.is_lone {
+            if !self.is_single_server {
                 self.timers.note(key, data.as_deref().unwrap_or_default());
-                // Tokio panics with these words if it is used outside of a runtime.
-                if health != Health::Well && shown(reply).contains("Tokio 1.x") {
+                if health != Health::Well && needs_runtime(&shown(reply)) {
                     self.stop = Some(Stop::Waits(key.clone()));
                 }
             }
@@ -245,7 +252,7 @@ impl Driver {
                 direct: None,
             },
         );
-        if !casts.is_empty() && !self.is_lone {
+        if !casts.is_empty() && !self.is_single_server {
             for cast in &casts {
                 self.story
                     .sent(Some(&place), "casts to", &cast.key, &cast.request);
@@ -328,7 +335,7 @@ impl Driver {
 
     fn ask_all_versions(&mut self) {
         for key in self.followers.keys() {
-            self.next(Event::AskVersion(key));
+            self.schedule_now(Event::AskVersion(key));
         }
     }
 
@@ -371,7 +378,7 @@ impl Driver {
         }
     }
 
-    fn next(&mut self, event: Event) {
+    fn schedule_now(&mut self, event: Event) {
         self.events.add(self.port.now_ms(), event);
     }
 
@@ -416,17 +423,36 @@ impl Driver {
                 self.events.add(self.port.later(1..5), Event::Serve(place));
             }
             Effect::Stop { key, .. } => self.servers.stop(&(node, key)),
-            Effect::Stateless { key, gen_ } => self.next(Event::Rest((node, key), gen_)),
-            Effect::Answer { token, answer } => self.next(Event::Answer(token, outcome_of(answer))),
-            Effect::BackedUp { token } => self.next(Event::Answer(token, Ok(Blob::EMPTY))),
-            Effect::NotBackedUp { token } => self.next(Event::Answer(token, Err(CallError::Lost))),
-            Effect::Cast(cast) if !self.is_lone => self.next(Event::Cast(node, cast)),
-            Effect::Changed(key) => self.next(Event::AskVersion(key)),
+            Effect::Stateless { key, gen_ } => self.schedule_now(Event::Rest((node, key), gen_)),
+            Effect::Answer { token, answer } => {
+                self.schedule_now(Event::Answer(token, outcome_of(answer)))
+            }
+            Effect::BackedUp { token } => self.schedule_now(Event::Answer(token, Ok(Blob::EMPTY))),
+            Effect::NotBackedUp { token } => {
+                self.schedule_now(Event::Answer(token, Err(CallError::Lost)))
+            }
+            Effect::Cast(cast) if !self.is_single_server => {
+                self.schedule_now(Event::Cast(node, cast))
+            }
+            Effect::Changed(key) => self.schedule_now(Event::AskVersion(key)),
             Effect::Broken(reason) | Effect::Refused { reason, .. } => {
                 self.stop = Some(Stop::Broken(reason))
             }
-            // The others are for a membership, for links, and for clients of other kinds. None of them is here.
-            _ => {}
+            Effect::CastsDropped(key) => {
+                let server = self.story.name(&key);
+                self.story
+                    .mark(format!("casts of {server} are dropped: too many wait"));
+            }
+            Effect::Cast(_) => {}
+            // Each read goes through its part here, and nobody asks where servers are.
+            Effect::Readable { .. } | Effect::Found { .. } | Effect::Listed { .. } => {}
+            // These are for a membership, for links, and for other parts.
+            Effect::GaveUp(_)
+            | Effect::ShowView(_)
+            | Effect::WantView(_)
+            | Effect::Progress(..)
+            | Effect::Renew(_)
+            | Effect::TurnOver(_) => {}
         }
     }
 }

@@ -35,15 +35,15 @@ pub(super) enum Fault {
     /// The answer or the cast is lost.
     Drop,
     /// The server is killed, and starts again.
-    Crash,
+    KillServer,
     /// The server goes to rest.
     Rest,
     /// The server's node is lost.
-    Kill,
+    LoseNode,
     /// The server's node is cut off.
     Cut,
     /// Some node is lost, perhaps that of the keeper or the caller.
-    KillAny,
+    LoseAnyNode,
 }
 
 /// The storms of one run.
@@ -77,7 +77,7 @@ impl Faults {
 
     /// What goes wrong at this moment, if anything.
     pub(super) fn at(&mut self, moment: Moment) -> Option<Fault> {
-        use Fault::{Crash, Cut, Drop, Kill, KillAny, Rest};
+        use Fault::{Cut, Drop, KillServer, LoseAnyNode, LoseNode, Rest};
         if !self.are_on || self.port.roll(0..100) >= self.percent {
             return None;
         }
@@ -91,8 +91,8 @@ impl Faults {
         self.left = self.left.checked_sub(1)?;
         let faults: &[Fault] = match moment {
             Moment::AnswerToTest | Moment::Cast => &[Drop],
-            Moment::AnswerToHandler => &[Drop, Drop, Crash, Kill, Cut],
-            Moment::Handled => &[Crash, Rest, Kill, Cut, Cut, KillAny],
+            Moment::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Cut],
+            Moment::Handled => &[KillServer, Rest, LoseNode, Cut, Cut, LoseAnyNode],
         };
         Some(*self.port.pick(faults))
     }

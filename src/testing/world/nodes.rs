@@ -261,7 +261,7 @@ impl Nodes {
     }
 
     /// Gives a part an input or a frame, takes its effects, and sends its frames. It sorts both, since their order can follow that of the
-    /// part's table, which depends on the [secret](TABLE_SECRET).
+    /// part's hash table, which another release of that library may change.
     fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Part, Leased)) {
         let Some(part) = self.parts.get_mut(id) else {
             return;

@@ -246,7 +246,7 @@ impl Calls for Way {
         Ok(versions)
     }
 
-    fn has_left(&self) -> bool {
+    fn is_leaving(&self) -> bool {
         lock(&self.port.orders).is_none()
     }
 

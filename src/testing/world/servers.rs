@@ -116,18 +116,18 @@ pub(super) struct Servers {
     port: Arc<Port>,
     pub(super) types: Types,
     /// Whether calls to other servers fail.
-    is_lone: bool,
+    is_single_server: bool,
     hosts: BTreeMap<(NodeId, Kind), Host>,
     slots: BTreeMap<Place, Slot>,
     pub(super) handlers: Tasks<'static, Ended>,
 }
 
 impl Servers {
-    pub(super) fn new(port: &Arc<Port>, types: Types, is_lone: bool) -> Self {
+    pub(super) fn new(port: &Arc<Port>, types: Types, is_single_server: bool) -> Self {
         Self {
             port: Arc::clone(port),
             types,
-            is_lone,
+            is_single_server,
             hosts: BTreeMap::new(),
             slots: BTreeMap::new(),
             handlers: Tasks::new(),
@@ -142,7 +142,7 @@ impl Servers {
             .entry((id.clone(), kind))
             .or_insert_with(&*self.types.0[&kind].1);
         let way = Way::new(&self.port, Some(place.clone()));
-        let calls: Arc<dyn Calls> = match self.is_lone {
+        let calls: Arc<dyn Calls> = match self.is_single_server {
             true => Arc::new(NoOthers { now_ms: BEGIN_MS }),
             false => Arc::new(way.clone()),
         };
@@ -288,4 +288,9 @@ impl Servers {
         let is_stuck = !running.clone().any(|(_, slot)| slot.way.is_awaited());
         running.next().filter(|_| is_stuck).map(|((_, key), _)| key)
     }
+}
+
+/// Whether this is the panic of tokio outside of a runtime.
+pub(crate) fn needs_runtime(panic: &str) -> bool {
+    panic.contains("Tokio 1.x")
 }

@@ -43,10 +43,10 @@ fn the_last_change_of_a_name_counts() {
 #[test]
 fn a_second_request_for_one_timer_rings_no_other() {
     let before = schedule([set("a", 10, 0), set("b", 10, 0)], 0);
-    assert!(before.meant(10, 500).is_some());
+    assert!(before.rung_by(10, 500).is_some());
     let after = ring(&before, Rung::Handled, 500);
-    assert_eq!(after.meant(10, 500), None);
-    assert_eq!(after.meant(11, 500).map(Timer::time), Some(10));
+    assert_eq!(after.rung_by(10, 500), None);
+    assert_eq!(after.rung_by(11, 500).map(Timer::time), Some(10));
 }
 
 #[test]

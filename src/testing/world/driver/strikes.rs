@@ -10,13 +10,13 @@ use super::{Driver, Event};
 impl Driver {
     pub(super) fn strike(&mut self, fault: Fault, place: &Place) {
         let (server, gen_) = (self.story.name(&place.1), self.servers.generation(place));
-        let node = if fault == Fault::KillAny {
+        let node = if fault == Fault::LoseAnyNode {
             self.nodes.any()
         } else {
             place.0.clone()
         };
         match (fault, gen_) {
-            (Fault::Kill | Fault::KillAny, _) if self.may_lose(&node) => {
+            (Fault::LoseNode | Fault::LoseAnyNode, _) if self.may_lose(&node) => {
                 self.story.mark(format!("{} is lost", node.name));
                 self.nodes.kill(&node);
                 self.take_news();
@@ -34,8 +34,10 @@ impl Driver {
             }
             // Also in place of a loss that the cluster could not bear now.
             (_, Some(_)) => {
-                self.story
-                    .mark(format!("{server} on {} is killed, and restarts", node.name));
+                self.story.mark(format!(
+                    "{server} on {} is killed, and restarts",
+                    place.0.name
+                ));
                 self.crash(place);
             }
         }
