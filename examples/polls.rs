@@ -55,6 +55,9 @@ impl GenServer for Poll {
         call: Call,
         votes: &mut Votes,
     ) -> Result<Answer, BoxError> {
+        if cx.timer("end").is_due() {
+            votes.clear(); // this call has overtaken the end
+        }
         match call {
             Call::Vote(choice, to) if choice == "yes" || choice == "no" => {
                 let count = votes.entry(choice).or_default();

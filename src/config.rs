@@ -27,7 +27,8 @@ pub struct Config {
     /// that, a node that starts joins the nodes that are left.
     pub connect: Vec<String>,
     /// The directory in which this user's nodes on this machine find each other, and in which each node finds its cluster after
-    /// a restart; `~/.local/state/statekeeper` if not given. It has to be on this machine, and should survive a reboot.
+    /// a restart. If not given, it is the variable `STATEKEEPER_DATA`, or else `~/.local/state/statekeeper`. It has to be on this machine, and
+    /// should survive a reboot.
     pub data: Option<PathBuf>,
     /// The file of the shared secret; `~/.statekeeper.cookie` if not given, made at the first start.
     pub cookie_file: Option<PathBuf>,

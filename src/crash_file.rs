@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::call::Version;
 use crate::encoding;
@@ -31,6 +32,9 @@ pub(crate) struct CrashFile {
     pub(crate) call: Blob,
     /// The time that the handler saw, since 1970. Files of 0.2.2 and before have none.
     pub(crate) now_ms: Option<u64>,
+    /// The timers that were due by then.
+    #[serde(default)]
+    pub(crate) due: Vec<SmolStr>,
 }
 
 impl CrashFile {
@@ -88,6 +92,7 @@ mod tests {
             state: None,
             call: Blob::from(b"call"),
             now_ms: Some(7),
+            due: vec!["end".into()],
         }
     }
 

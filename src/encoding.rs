@@ -87,6 +87,19 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be read: {error}"))
 }
 
+/// The name of an encoded call that is a variant of an enum. Nothing else of it is read: that might be the deadly part, and the
+/// log must not show what clients send.
+pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
+    // MessagePack writes a variant as its name, or as a map from its name to its contents.
+    let name = call.strip_prefix(&[0x81]).unwrap_or(call);
+    let (len, rest) = match name {
+        [marker @ 0xa0..=0xbf, rest @ ..] => (marker & 0x1f, rest),
+        [0xd9, len, rest @ ..] => (*len, rest),
+        _ => return None,
+    };
+    str::from_utf8(rest.get(..usize::from(len))?).ok()
+}
+
 /// The most characters of a value that are shown.
 const SHOWN_MAX: usize = 200;
 

@@ -16,6 +16,7 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use smol_str::SmolStr;
 
 use crate::call::{Calls, Handler, Version, Waiting};
 use crate::clock;
@@ -131,11 +132,19 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     }
 }
 
+/// The time, as one handler sees it.
+pub(crate) struct Moment {
+    /// Since 1970.
+    pub(crate) now_ms: u64,
+    /// The names of the timers whose time has come, and whose calls the server has not got yet.
+    pub(crate) due: Vec<SmolStr>,
+}
+
 /// What a handler can do besides changing its state.
 pub struct Context<G> {
     key: Key,
     version: Version,
-    now_ms: u64,
+    moment: Moment,
     /// None once the handler has ended.
     calls: Option<Arc<dyn Calls>>,
     /// The servers that wait for this handler.
@@ -151,14 +160,14 @@ impl<G: GenServer> Context<G> {
     pub(crate) fn new(
         key: &Key,
         version: Version,
-        now_ms: u64,
+        moment: Moment,
         calls: Arc<dyn Calls>,
         waiting: Waiting,
     ) -> Self {
         Self {
             key: key.clone(),
             version,
-            now_ms,
+            moment,
             calls: Some(calls),
             waiting,
             handler: OnceLock::new(),
@@ -187,7 +196,7 @@ impl<G: GenServer> Context<G> {
     /// The wall clock of the caller's node gives the time, and calls overtake each other. So it can be earlier than in the call before:
     /// take differences with `duration_since(..).unwrap_or_default()`.
     pub fn now(&self) -> SystemTime {
-        clock::from_ms(self.now_ms)
+        clock::from_ms(self.moment.now_ms)
     }
 
     /// Deletes this server with its state and all backups, if the handler succeeds. The next call begins with

@@ -15,7 +15,7 @@ use crate::call::{Calls, Waiting};
 use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
-use crate::gen_server::{BoxError, Context, GenServer};
+use crate::gen_server::{BoxError, Context, GenServer, Moment};
 use crate::protocol::types::{Key, Kind};
 use no_others::NoOthers;
 
@@ -51,7 +51,11 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     let key = Key::new(Kind::of(G::NAME), file.key);
     let now_ms = file.now_ms.unwrap_or_else(clock::now_ms);
     let calls: Arc<dyn Calls> = Arc::new(NoOthers { now_ms });
-    let cx = Context::new(&key, file.version, now_ms, calls, Waiting::new());
+    let moment = Moment {
+        now_ms,
+        due: file.due,
+    };
+    let cx = Context::new(&key, file.version, moment, calls, Waiting::new());
     let mut state = match file.state {
         Some(state) => encoding::read_state(G::VERSION, &state)?,
         None => server.init(&cx).await?,

@@ -10,6 +10,7 @@
 //! The subscriber belongs to the application. If it panics, the span is lost, and the call goes on.
 
 mod fields;
+mod variants;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -18,6 +19,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Span, Subscriber, dispatcher, field};
@@ -58,14 +60,13 @@ type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 /// tracing_subscriber::fmt().finish().with(statekeeper::CallLayer::new()).init();
 /// ```
 ///
-/// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key` and `caller`. See
+/// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key`, `name` and `caller`. See
 /// [tracing](crate::guide::tracing).
 #[must_use = "a layer does nothing until a subscriber has it"]
 pub struct CallLayer {
     /// [`fields::text`] for the type of the subscriber that has this layer.
     text: fn(&Dispatch, &Id) -> Option<String>,
-    inject: Inject,
-    extract: Extract,
+    propagation: Option<(Inject, Extract)>,
 }
 
 impl CallLayer {
@@ -73,8 +74,7 @@ impl CallLayer {
     pub fn new() -> Self {
         Self {
             text: |_, _| None,
-            inject: Box::new(|_, _| {}),
-            extract: Box::new(|_, _| {}),
+            propagation: None,
         }
     }
 
@@ -89,8 +89,7 @@ impl CallLayer {
         extract: impl Fn(&Span, &HashMap<String, String>) + Send + Sync + 'static,
     ) -> Self {
         Self {
-            inject: Box::new(inject),
-            extract: Box::new(extract),
+            propagation: Some((Box::new(inject), Box::new(extract))),
             ..self
         }
     }
@@ -151,7 +150,9 @@ impl Trace {
         let trace = span.with_subscriber(|(id, subscriber)| {
             let layer = subscriber.downcast_ref::<CallLayer>()?;
             let mut headers = Headers::new();
-            (layer.inject)(&span, &mut headers);
+            if let Some((inject, _)) = &layer.propagation {
+                inject(&span, &mut headers);
+            }
             let caller = (layer.text)(subscriber, id).unwrap_or_default();
             let headers = shortest(headers);
             Some(Self { caller, headers })
@@ -192,27 +193,44 @@ fn shortest(headers: Headers) -> Vec<(String, String)> {
 pub(crate) struct CallSpan(Option<Box<Span>>);
 
 impl CallSpan {
-    /// Opens the span for a call, a deletion or the call of a timer, if the subscriber has the layer.
+    /// Opens the span for a call, a deletion or the call of a timer, if the subscriber has the layer. `C` is the type of the calls.
     #[inline]
-    pub(crate) fn open(server: &str, key: &str, request: &Request) -> Self {
-        let span = || caught(|| Self::span(server, key, request))?;
+    pub(crate) fn open<C: DeserializeOwned>(server: &str, key: &str, request: &Request) -> Self {
+        let span = || caught(|| Self::span(server, key, request, variants::of::<C>))?;
         Self(IS_IN_USE.load(Relaxed).then(span).flatten())
     }
 
-    fn span(server: &str, key: &str, request: &Request) -> Option<Box<Span>> {
-        match Operation::read(request.call())? {
-            Operation::Call { .. } | Operation::Delete | Operation::Timer => {}
+    fn span(
+        server: &str,
+        key: &str,
+        request: &Request,
+        variant: fn(&[u8]) -> Option<&'static str>,
+    ) -> Option<Box<Span>> {
+        let name = match Operation::read(request.call())? {
+            Operation::Call { call, .. } => variant(call),
+            Operation::Delete => Some("delete"),
+            Operation::Timer => Some("timer"),
             Operation::Whom | Operation::Version | Operation::Timers => return None,
-        }
+        };
         let subscriber = dispatcher::get_default(Dispatch::clone);
         let layer = subscriber.downcast_ref::<CallLayer>()?;
         let Trace { caller, headers } = Trace::of(request);
         let (key, caller) = (one_line(key), one_line(&caller));
         let caller = (!caller.is_empty()).then_some(field::display(caller));
-        let span =
-            tracing::info_span!(target: CALL_TARGET, parent: None, "call", %server, %key, caller);
-        if !headers.is_empty() && !span.is_disabled() {
-            (layer.extract)(&span, &headers.into_iter().collect());
+        // OpenTelemetry shows this in place of "call".
+        let title = layer
+            .propagation
+            .as_ref()
+            .map(|_| format!("{server}.{}", name.unwrap_or("call")));
+        let (name, title) = (name.map(field::display), title.map(field::display));
+        let span = tracing::info_span!(
+            target: CALL_TARGET, parent: None, "call", %server, %key, name, caller, otel.name = title
+        );
+        if let Some((_, extract)) = &layer.propagation
+            && !headers.is_empty()
+            && !span.is_disabled()
+        {
+            extract(&span, &headers.into_iter().collect());
         }
         Some(Box::new(span))
     }

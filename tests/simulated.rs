@@ -1,5 +1,6 @@
 //! A simulation finds the mistakes of a program, and blames no program that has none.
 
+mod deadlines;
 mod handles;
 mod mistakes;
 mod runs;

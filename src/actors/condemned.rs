@@ -1,6 +1,7 @@
 //! The report for the client of a call that ended its nodes. The rule is in `protocol/engine/suspects.rs`.
 
 use crate::call::Operation;
+use crate::encoding;
 use crate::error::Crash;
 use crate::log::{one_line, warn};
 use crate::protocol::types::NodeName;
@@ -21,7 +22,7 @@ pub(super) fn report(
 
 fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
     let call = match Operation::read(asked) {
-        Some(Operation::Call { call, .. }) => match name_of(call) {
+        Some(Operation::Call { call, .. }) => match encoding::variant_name(call) {
             Some(name) => format!("the call '{name}'"),
             None => "this call".to_owned(),
         },
@@ -37,19 +38,6 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
         node: nodes.to_owned(),
         reason,
     }
-}
-
-/// The name of an encoded call that is a variant of an enum. Nothing else of it is read: that might be the deadly part, and the
-/// log must not show what clients send.
-fn name_of(call: &[u8]) -> Option<&str> {
-    // MessagePack writes a variant as its name, or as a map from its name to its contents.
-    let name = call.strip_prefix(&[0x81]).unwrap_or(call);
-    let (len, rest) = match name {
-        [marker @ 0xa0..=0xbf, rest @ ..] => (marker & 0x1f, rest),
-        [0xd9, len, rest @ ..] => (*len, rest),
-        _ => return None,
-    };
-    str::from_utf8(rest.get(..usize::from(len))?).ok()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::error::Crash;
-use crate::gen_server::{Answer, BoxError, Context, GenServer};
+use crate::gen_server::{Answer, BoxError, Context, GenServer, Moment};
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
@@ -182,7 +182,7 @@ impl<G: GenServer> AwakeServer<G> {
         request: &Request,
     ) -> Served {
         let name = instance.key.name();
-        let span = CallSpan::open(G::NAME, name, request);
+        let span = CallSpan::open::<G::Call>(G::NAME, name, request);
         let ran = {
             let node = this_node.name.as_str();
             let timed = pin!(blocked::timed(
@@ -324,6 +324,7 @@ impl<G: GenServer> AwakeServer<G> {
             state,
             call,
             now_ms: made_ms(request),
+            due: backup.overdue(request.made_ms),
         };
         let dir = dir.clone();
         tokio::task::spawn_blocking(move || match file.write(&dir, clock::now_ms()) {
@@ -419,7 +420,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let next = next_version(backup, instance.gen_);
         let others = calls.take();
         let others = others.unwrap_or_else(|| Arc::clone(&this_node.calls));
-        let mut cx = Context::new(&instance.key, next, now_ms, others, waiting);
+        let due = backup.overdue(now_ms);
+        let mut cx = Context::new(&instance.key, next, Moment { now_ms, due }, others, waiting);
         let State { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {

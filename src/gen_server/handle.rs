@@ -178,6 +178,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Calls and deletions through the result are tried again until the server answers, for `time` at most, and are carried out once.
+    /// The end of the time also ends the wait for a try. With zero, there is one try, as without this.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -202,7 +203,7 @@ impl<G: GenServer> Server<G> {
     /// as many calls with ids: 15 seconds at 1,000 a second.
     #[must_use]
     pub fn retry_for(self, time: Duration) -> Self {
-        let retries = Some(time.min(RETRIES_MAX));
+        let retries = Some(time.min(RETRIES_MAX)).filter(|time| !time.is_zero());
         Self { retries, ..self }
     }
 

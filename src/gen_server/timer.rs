@@ -16,8 +16,8 @@ use super::{BoxError, Context, GenServer};
 
 /// The timer of one name, set or not: see [`Context::timer`].
 ///
-/// Each function replaces what the name had before, once the handler has succeeded. Those that set the timer fail if the call cannot
-/// be written, or if the name is empty, longer than 255 bytes, or has control characters.
+/// To set or cancel it replaces what the name had before, once the handler has succeeded. To set it fails if the call cannot be written,
+/// or if the name is empty, longer than 255 bytes, or has control characters. No delay is too long: `Duration::MAX` means never.
 #[must_use = "this only names a timer: set it, or cancel it"]
 pub struct Timer<'a, G> {
     cx: &'a Context<G>,
@@ -102,6 +102,14 @@ impl<G: GenServer> Timer<'_, G> {
         self.set(First::At(first), Some(period), &call)
     }
 
+    /// Whether the time of the timer has come by [`Context::now`], and its call is still to come. A call can overtake a timer that is due,
+    /// above all after the loss of a node. So ask this where a deadline must hold: a session that has expired must not be prolonged.
+    ///
+    /// This tells of the timer as it was before this handler.
+    pub fn is_due(&self) -> bool {
+        self.cx.moment.due.contains(&self.name)
+    }
+
     /// Ends the timer, if it is set. Its call does not come any more, even if it is due already.
     pub fn cancel(self) {
         // The empty name is that of `send_after`.
@@ -122,7 +130,7 @@ impl<G: GenServer> Timer<'_, G> {
         let (due, after) = match first {
             First::After(delay) => {
                 let after = clock::ms_of(delay);
-                (cx.now_ms.saturating_add(after), after)
+                (cx.moment.now_ms.saturating_add(after), after)
             }
             First::At(time) => (clock::to_ms(time), u64::MAX),
         };

@@ -52,10 +52,7 @@ impl Node {
     /// [`NodeBuilder::commands`](super::NodeBuilder::commands), which can pass other commands on to this one.
     pub async fn answer(&self, question: Question) -> Answer {
         match question {
-            Question::Run { line, .. } => {
-                let words: Vec<&str> = line.split_whitespace().collect();
-                self.command(&words).await
-            }
+            Question::Run { line, .. } => self.command(&words(&line)).await,
             Question::Complete { line } => {
                 let names = COMMANDS.map(|(usage, _)| usage.split(' ').next().unwrap_or(usage));
                 let matching = names.into_iter().filter(|name| name.starts_with(&line));
@@ -152,6 +149,18 @@ impl Node {
     }
 }
 
+/// The words of a line. A key with spaces stands in double quotes, at the end.
+fn words(line: &str) -> Vec<&str> {
+    let quoted = line
+        .trim_end()
+        .strip_suffix('"')
+        .and_then(|line| line.split_once(" \""));
+    match quoted.filter(|(_, key)| key.contains(char::is_whitespace)) {
+        Some((before, key)) => before.split_whitespace().chain([key]).collect(),
+        None => line.split_whitespace().collect(),
+    }
+}
+
 fn lines(answer: &impl Display) -> Answer {
     Ok(answer.to_string().lines().map(str::to_owned).collect())
 }
@@ -162,4 +171,21 @@ fn done<E: Display>(result: Result<(), E>) -> Answer {
 
 fn failed(reason: impl Display) -> String {
     format!("error: {reason}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::words;
+
+    #[test]
+    fn a_key_with_spaces_stands_in_quotes_and_any_other_key_as_it_is() {
+        assert_eq!(
+            words(r#"timers hall "the  opera" "#),
+            ["timers", "hall", "the  opera"]
+        );
+        assert_eq!(
+            words(r#" timers  hall "opera""#),
+            ["timers", "hall", r#""opera""#]
+        );
+    }
 }

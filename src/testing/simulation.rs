@@ -209,7 +209,7 @@ impl Sim {
     }
 }
 
-/// A task of [`Sim::spawn`]. Await it for its result. If you drop this, the task goes on.
+/// A task of [`Sim::spawn`]. Await it for its value: an error has failed the run before. If you drop this, the task goes on.
 #[derive(Debug)]
 pub struct SimTask<T>(oneshot::Receiver<T>);
 

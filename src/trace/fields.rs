@@ -56,7 +56,7 @@ impl Visit for Fields {
         let within = |bytes_max| Bounded::collect(bytes_max, |to| write!(to, "{value:?}"));
         if self.is_call && field.name() == "caller" {
             self.caller = within(TEXT_BYTES_MAX);
-        } else {
+        } else if !(self.is_call && field.name() == "otel.name") {
             self.values.retain(|(name, _)| *name != field.name());
             self.values.push((field.name(), within(VALUE_BYTES_MAX)));
         }

@@ -154,6 +154,11 @@ async fn say(node: &Node, key: &str, id: u32, text: &str) -> Result<(), CallErro
     call.instrument(info_span!("request", id)).await
 }
 
+/// How the log shows the span of a handler.
+fn span(key: &str, name: &str, caller: &str) -> String {
+    format!("call{{server=desk key={key} name={name}{caller} otel.name=desk.{name}}}")
+}
+
 async fn play() -> Res {
     let seen = Seen::default();
     let provider = SdkTracerProvider::builder()
@@ -167,19 +172,20 @@ async fn play() -> Res {
         .finish();
     tracing::subscriber::set_global_default(recipe::with_traces(log, &provider))?;
     let cluster = Cluster::start(3, |config| Node::builder(config).register(Desk)).await?;
-    let at_opera = |id: u32| format!("call{{server=desk key=opera caller=request{{id={id}}}}}");
+    let at_opera =
+        |name: &str, id: u32| span("opera", name, &format!(" caller=request{{id={id}}}"));
 
     // The first call, one on the server's node, and one from another node look alike.
     for (id, node) in [(1, 0), (2, 0), (3, 1)] {
         let text = format!("hello {id}");
         say(&cluster.node(node), "opera", id, &text).await?;
-        assert_eq!(seen.spans_of(&text).await, at_opera(id));
+        assert_eq!(seen.spans_of(&text).await, at_opera("Say", id));
         assert_eq!(
             seen.parent(&seen.exported(&text).await).await.name,
             "request"
         );
     }
-    assert_eq!(seen.spans_of("opera begins").await, at_opera(1));
+    assert_eq!(seen.spans_of("opera begins").await, at_opera("Say", 1));
 
     // One request through three nodes is one trace. A timer begins a trace of its own.
     say(&cluster.node(2), "purse", 4, "opened").await?;
@@ -189,15 +195,13 @@ async fn play() -> Res {
         .instrument(info_span!("request", id = 5))
         .await?;
     for (key, text) in [("purse", "paid"), ("office", "noted")] {
-        let caller = "request{id=5}:call{server=desk key=opera}";
-        assert_eq!(
-            seen.spans_of(text).await,
-            format!("call{{server=desk key={key} caller={caller}}}")
-        );
+        let caller = " caller=request{id=5}:call{server=desk key=opera name=Buy}";
+        assert_eq!(seen.spans_of(text).await, span(key, "Say", caller));
         let buy = seen.parent(&seen.exported(text).await).await;
+        assert_eq!(buy.name, "desk.Buy");
         assert_eq!(seen.parent(&buy).await.name, "request");
     }
-    assert_eq!(seen.spans_of("rung").await, "call{server=desk key=opera}");
+    assert_eq!(seen.spans_of("rung").await, span("opera", "timer", ""));
     assert_eq!(seen.exported("rung").await.parent_span_id, SpanId::INVALID);
 
     let crashed = opera
@@ -205,7 +209,7 @@ async fn play() -> Res {
         .instrument(info_span!("request", id = 6))
         .await;
     assert!(matches!(crashed, Err(CallError::Crashed(_))));
-    assert_eq!(seen.spans_of("out of tickets").await, at_opera(6));
+    assert_eq!(seen.spans_of("out of tickets").await, at_opera("Crash", 6));
 
     // Calls that wait in one queue keep their own spans, also while their server moves.
     let node = cluster.node(1);
@@ -216,7 +220,7 @@ async fn play() -> Res {
     let (said, ()) = tokio::join!(futures_util::future::try_join_all(calls), cluster.kill(0));
     said?;
     for (id, text) in &texts {
-        assert_eq!(seen.spans_of(text).await, at_opera(*id));
+        assert_eq!(seen.spans_of(text).await, at_opera("Say", *id));
     }
     Ok(())
 }

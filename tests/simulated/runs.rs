@@ -99,7 +99,7 @@ async fn a_seed_repeats_its_run_in_another_process() -> Res {
 fn a_short_story_has_the_seed_the_faults_and_the_end() {
     let words = [
         "seed 3: ",
-        "The seeds 3..4",
+        "the range 3..4",
         "the curtain falls",
         " ! ",
         "more)",

@@ -12,6 +12,8 @@
 //!
 //! This file touches nothing else. Its functions take the time since 1970 as `now_ms`, and call that only if they need it.
 
+use smol_str::SmolStr;
+
 use super::super::blob::{self, Blob, Raw};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
@@ -148,6 +150,13 @@ impl Backup {
     /// The timers, the next one first.
     pub fn timers(&self) -> &[Timer] {
         self.timers.all()
+    }
+
+    /// The names of the timers whose time has come by `now_ms`, without the one that the request in hand rings.
+    pub fn overdue(&self, now_ms: u64) -> Vec<SmolStr> {
+        let others = self.timers().iter().skip(self.rung.is_some().into());
+        let due = others.filter(|it| it.time() <= now_ms && !it.name.is_empty());
+        due.map(|it| it.name.clone()).collect()
     }
 
     /// The timer that a request rings, unless it has rung already.

@@ -235,7 +235,7 @@ impl Driver {
         } = served;
         let (node, key) = &place;
         if let Ran::Done { reply, data } = &ran {
-            self.story.ended(key, reply);
+            self.story.ended(&place, reply, data.as_deref());
             if !self.is_single_server {
                 self.timers.note(key, data.as_deref().unwrap_or_default());
                 if health != Health::Well && needs_runtime(&shown(reply)) {

@@ -5,12 +5,15 @@ use std::fmt::Write;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
+use smol_str::SmolStr;
+
 use crate::call::{self, Operation};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::Backup;
+use crate::protocol::snapshot::Timer;
 use crate::protocol::types::Key;
 
 use super::agenda::BEGIN_MS;
@@ -41,6 +44,8 @@ pub(super) struct Story {
     forgotten: usize,
     /// For the hash of each call: how often it was made and not handled yet. A run beyond these is a repetition.
     unhandled: BTreeMap<u64, u32>,
+    /// For each handler that runs: the timers that its server had before, and the name of the one that rings.
+    timers: BTreeMap<Place, (Vec<Timer>, Option<SmolStr>)>,
 }
 
 impl Story {
@@ -51,6 +56,7 @@ impl Story {
             lines: VecDeque::new(),
             forgotten: 0,
             unhandled: BTreeMap::new(),
+            timers: BTreeMap::new(),
         }
     }
 
@@ -83,7 +89,7 @@ impl Story {
         if !is_whole {
             let _ = write!(
                 text,
-                "\nThe seeds {seed}..{} repeat this run, and tell all of it.",
+                "\nTo repeat this run and hear all of it, give the range {seed}..{} for the seeds.",
                 seed + 1
             );
         }
@@ -123,19 +129,19 @@ impl Story {
     }
 
     /// Tells that a server with this backup gets to a request.
-    pub(super) fn begun(&mut self, (node, key): &Place, request: &Request, backup: &[u8]) {
+    pub(super) fn begun(&mut self, place @ (node, key): &Place, request: &Request, backup: &[u8]) {
         let Ok(mut backup) = Backup::read(backup, 0) else {
             return;
         };
+        let rings = backup.due_timer(request).map(|timer| timer.name.clone());
+        self.timers
+            .insert(place.clone(), (backup.timers().to_vec(), rings));
         let (what, identity) = match (Operation::read(request.call()), asked(request)) {
             (Some(Operation::Timer), _) => {
                 let Some(timer) = backup.due_timer(request) else {
                     return;
                 };
-                let what = match timer.name.as_str() {
-                    "" => format!("{} of its timer", value(&timer.call)),
-                    name => format!("{} of its timer '{name}'", value(&timer.call)),
-                };
+                let what = format!("{} of {}", value(&timer.call), its(timer));
                 (what, hash((key, &timer.name, timer.time())))
             }
             (_, Some(what)) => (what, identity(key, request)),
@@ -154,10 +160,38 @@ impl Story {
         }
     }
 
-    /// Tells if a handler has failed. Nobody else hears that of a cast or a timer.
-    pub(super) fn ended(&mut self, key: &Key, outcome: &[u8]) {
+    /// Tells if a handler has failed. Nobody else hears that of a cast or a timer. Also tells what its new `backup` has done to the timers.
+    pub(super) fn ended(
+        &mut self,
+        place @ (_, key): &Place,
+        outcome: &[u8],
+        backup: Option<&[u8]>,
+    ) {
         if call::failure(outcome).is_some() && !call::is_refusal(outcome) {
             self.mark(format!("{} fails: {}", self.name(key), shown(outcome)));
+        }
+        let after = backup.and_then(|backup| Backup::read(backup, 0).ok());
+        let (Some((before, rings)), Some(after)) = (self.timers.remove(place), after) else {
+            return;
+        };
+        for new in after.timers() {
+            let is_next_round = Some(&new.name) == rings.as_ref() && new.every > 0;
+            if !is_next_round
+                && !before
+                    .iter()
+                    .any(|old| old.name == new.name && old.time() == new.time())
+            {
+                let due = time(new.time().saturating_sub(BEGIN_MS));
+                self.tell(format!("{} sets {} for {due}", self.name(key), its(new)));
+            }
+        }
+        for old in before
+            .iter()
+            .filter(|old| Some(&old.name) != rings.as_ref())
+        {
+            if after.timers().iter().all(|new| new.name != old.name) {
+                self.tell(format!("{} ends {}", self.name(key), its(old)));
+            }
         }
     }
 
@@ -170,7 +204,11 @@ impl Story {
         let (caller, server) = (self.caller(to), self.name(key));
         match outcome {
             Ok(outcome) => self.tell(format!("{server} answers {caller}: {}", shown(outcome))),
-            Err(error) => self.mark(format!("{caller} gets no answer from {server}: {error:?}")),
+            // That is often so for the test, which retries. Marked, these lines would fill a short story.
+            Err(error) => self.add(
+                to.is_some(),
+                format!("{caller} gets no answer from {server}: {error:?}"),
+            ),
         }
     }
 
@@ -203,6 +241,13 @@ impl Story {
 /// Shows the answer or the error in an outcome.
 pub(crate) fn shown(outcome: &[u8]) -> String {
     call::read_outcome(outcome).map_or_else(|error| error.to_string(), value)
+}
+
+fn its(timer: &Timer) -> String {
+    match timer.name.as_str() {
+        "" => "its timer".to_owned(),
+        name => format!("its timer '{name}'"),
+    }
 }
 
 /// What a request asks, if the user's code has made it.

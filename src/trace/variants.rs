@@ -1,0 +1,66 @@
+//! The name of a call for its span. In MessagePack a variant looks like a text, and a text may be a secret. So the type of the call says
+//! which names there are.
+
+use serde::de::value::Error;
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use serde::forward_to_deserialize_any;
+
+use crate::encoding;
+
+/// The variant of an encoded call of the type `C`. None if that is no enum.
+pub(super) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
+    let name = encoding::variant_name(call)?;
+    let mut variants: &[&str] = &[];
+    // This fails in any case.
+    let _ = C::deserialize(Probe(&mut variants));
+    variants.iter().copied().find(|variant| *variant == name)
+}
+
+/// Has no value, and notes the variants that an enum asks for.
+struct Probe<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> Deserializer<'de> for Probe<'_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
+        Err(Error::custom(""))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        *self.0 = variants;
+        self.deserialize_any(visitor)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct newtype_struct seq tuple
+        tuple_struct map struct identifier ignored_any
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+
+    fn name<C: Serialize + DeserializeOwned>(call: C) -> Option<&'static str> {
+        of::<C>(&encoding::collect(|to| encoding::append(&call, to)).expect("it is written"))
+    }
+
+    #[test]
+    fn a_variant_has_a_name_and_a_text_has_none() {
+        #[derive(Serialize, Deserialize)]
+        enum Call {
+            Login(String),
+            Logout,
+        }
+        assert_eq!(name(Call::Login("Secret".to_owned())), Some("Login"));
+        assert_eq!(name(Call::Logout), Some("Logout"));
+        assert_eq!(name("Secret".to_owned()), None);
+    }
+}
