@@ -23,7 +23,7 @@ use crate::protocol::part::Cast;
 use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
 use crate::trace::Trace;
 
-use super::tries::{self, RETRIES_MAX, Tries};
+use super::tries::{self, RETRIES_MAX, Tries, UnderWay};
 use super::{Context, GenServer, ReplyTo};
 
 /// One server, wherever it lives. To make this handle costs nothing: nobody is asked. It does not keep its node running.
@@ -310,7 +310,15 @@ impl<G: GenServer> Server<G> {
         if let (Err(error), Some(handler)) = (&answer, &self.handler) {
             handler.note_failure(error);
         }
-        encoding::read(call::read_outcome(&answer?)?).map_err(CallError::Answer)
+        let outcome = answer?;
+        encoding::read(call::read_outcome(&outcome)?).map_err(|reason| {
+            match call::is_refusal(&outcome) {
+                true => CallError::Codec(format!(
+                    "the server has refused, and the refusal is not understood: {reason}"
+                )),
+                false => CallError::Answer(reason),
+            }
+        })
     }
 
     /// Whether another try can help. A handler in a circle must end, so that the others of the circle can go on.
@@ -369,7 +377,9 @@ impl<G: GenServer> Server<G> {
         tries: Option<&Tries>,
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
+        let under_way = tries.map(|tries| tries.begin(made_ms));
         let outcome = self.send(key, request).await;
+        under_way.into_iter().for_each(UnderWay::end);
         let by_server = outcome.is_ok();
         let answered =
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));

@@ -40,6 +40,11 @@ impl Tries {
         }
     }
 
+    /// Notes that a try begins, with this time.
+    pub(super) fn begin(&self, made_ms: u64) -> UnderWay<'_> {
+        UnderWay(Some((self, made_ms)))
+    }
+
     pub(super) fn answered(&self) {
         self.is_open.store(false, Relaxed);
     }
@@ -57,6 +62,23 @@ impl Tries {
             return CallError::Lost;
         }
         error
+    }
+}
+
+/// A try without an outcome. If its client drops it, the call goes on, and nobody knows how it ends.
+pub(super) struct UnderWay<'a>(Option<(&'a Tries, u64)>);
+
+impl UnderWay<'_> {
+    pub(super) fn end(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        if let Some((tries, made_ms)) = self.0 {
+            tries.failed(CallError::Lost, false, made_ms);
+        }
     }
 }
 

@@ -58,6 +58,9 @@ pub struct Timer {
     /// By how many milliseconds `due` was put off.
     #[serde(default, skip_serializing_if = "is_default")]
     pub late: u64,
+    /// When it became the first timer of its server, if it was due by then. Nobody had its call before.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub first_since: u64,
     /// What later releases add.
     #[serde(default)]
     pub later: Later,
@@ -102,7 +105,22 @@ pub fn due(snapshot: &[u8]) -> Option<u64> {
 
 /// When the server of an encoded [`Snapshot`] wants its next call, and how many milliseconds after it has asked for it.
 pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
-    let take = |bytes: &mut &[u8]| growing::read(growing::next(bytes)?).ok();
+    first(snapshot).map(|(times, _)| times)
+}
+
+/// Since when a node may have had the call of the first timer of an encoded [`Snapshot`].
+pub fn rings_since(snapshot: &[u8]) -> Option<u64> {
+    let timer: Timer = growing::read(first(snapshot)?.1).ok()?;
+    Some(timer.due.max(timer.first_since))
+}
+
+/// The first two fields of the first timer, and all its bytes.
+#[inline]
+fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
+    let take = |bytes: &mut &'a [u8]| {
+        let timer = growing::next(bytes)?;
+        Some((growing::read(timer).ok()?, timer))
+    };
     let (variant, mut rest) = snapshot.split_first()?;
     let unnamed = match variant {
         1 => None,

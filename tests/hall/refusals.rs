@@ -56,3 +56,12 @@ async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> R
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn a_refusal_that_the_client_cannot_read_was_not_carried_out() -> Res {
+    let node = Hall::default().solo().await?;
+    let older = |_: ReplyTo<Result<usize, bool>>| Call::Taken(ReplyTo::NOBODY);
+    let error = opera(&node).call(older).await.expect_err("it is no flag");
+    assert_eq!(error.outcome(), Outcome::NotDone);
+    Ok(())
+}

@@ -78,3 +78,17 @@ async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
     assert_eq!(taken, Ok(1));
     Ok(())
 }
+
+#[tokio::test]
+async fn a_try_that_was_dropped_may_have_counted() -> Res {
+    let hall = Hall::default();
+    let node = hall.solo().await?;
+    let order = node.server::<Hall>("opera").with_id(7);
+    tokio::select! {
+        _ = order.call(Call::Stall) => unreachable!("it stalls"),
+        () = until(|| !hall.runs().is_empty()) => hall.is_open.store(true, SeqCst),
+    }
+    node.leave().await?;
+    assert_eq!(order.call(Call::Stall).await, Err(CallError::Lost));
+    Ok(())
+}

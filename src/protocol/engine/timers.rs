@@ -65,8 +65,8 @@ pub(super) fn due(
     });
     due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
     let due = due.into_iter().map(|key| Due {
-        // Each member that was lost since the timer was due may have died with its call.
-        dead: suspects.lost_since(timer_of(slots, &key).map(|(due, _)| due)),
+        // Each member that was lost since the timer was due, and the first in line, may have died with its call.
+        dead: suspects.lost_since(slots.snapshot(&key).and_then(snapshot::rings_since)),
         key,
     });
     due.collect()

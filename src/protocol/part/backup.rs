@@ -177,7 +177,15 @@ impl Backup {
 
     /// Ends the timer that a condemned request would ring. No handler gets its call any more.
     pub fn skip_timer(&mut self, request: &Request) {
-        self.rung = self.due_timer(request).map(|_| Rung::Condemned);
+        let blamed = request
+            .condemned()
+            .and_then(|(_, call)| requests::time_of(call));
+        // A late copy must not end the next timer. Only a home of 0.2.2 names no exact time.
+        let is_blamed = |timer: &&Timer| Some(timer.due) == blamed || request.made_ms == 0;
+        self.rung = self
+            .due_timer(request)
+            .filter(is_blamed)
+            .map(|_| Rung::Condemned);
     }
 
     /// The cast by which the server rings its next named timer, after `request` has rung one and made a version. The home would ring only

@@ -6,8 +6,11 @@
 //! call also ends the timer, or moves it to its next round. So further requests for it ring nothing, however many the home has sent, and
 //! each round changes the state once. The next round does not depend on the handler, and so survives its failure.
 //!
-//! No timer holds up the others. One that must ring again goes behind those that are due. A new one is never due in the past: it would
-//! overtake them, and `engine/timers.rs` would suspect it of losses from before its time.
+//! No timer holds up the others. One that must ring again goes behind those that are due. Of those that want one millisecond, the one
+//! that has waited longest is first, so frequent rounds starve nobody. A new one is never due in the past: it would overtake the others.
+//!
+//! `engine/timers.rs` suspects the first timer of each loss since it was due. A timer that has waited behind others says since when it is
+//! the first, and so is not blamed for what happened before.
 //!
 //! This file touches nothing else. All times are milliseconds since 1970.
 
@@ -31,7 +34,7 @@ const PUT_OFF_MS: u64 = 1_000;
 const WRONG_MS: u64 = 60_000;
 
 /// The most bytes that the numbers and lengths of an encoded timer take.
-const TIMER_BYTES: usize = 56;
+const TIMER_BYTES: usize = 66;
 
 /// What a handler does to one timer of its server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,23 +109,34 @@ impl Schedule {
         now: u64,
     ) -> Result<Self, String> {
         let mut next = self.clone();
-        if let Some(rung) = rung {
-            next.ring(rung, now);
-        }
-        next.change(changes, now);
+        let again = rung.and_then(|rung| next.ring(rung, now));
+        let new = next.change(again, changes, now);
         // A later release may allow more.
-        let count = next.named().count();
+        let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
         if count > TIMERS_MAX.max(self.named().count()) {
             return Err(format!(
                 "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more servers"
             ));
         }
-        next.tidy();
+        new.into_iter().for_each(|timer| next.insert(timer));
+        // Most servers have one, and should not keep room for four.
+        next.0.shrink_to_fit();
+        if let Some(first) = next.0.first_mut().filter(|it| it.due <= now)
+            && self
+                .0
+                .iter()
+                .skip(1)
+                .any(|it| (&it.name, it.due) == (&first.name, first.due))
+        {
+            // A loss of this very millisecond was before.
+            first.first_since = now.saturating_add(1);
+        }
         Ok(next)
     }
 
-    fn ring(&mut self, rung: Rung, now: u64) {
-        let (mut timer, soon) = (self.0.remove(0), now.saturating_add(PUT_OFF_MS));
+    /// Takes the first timer out. Returns it if it rings again.
+    fn ring(&mut self, rung: Rung, now: u64) -> Option<Timer> {
+        let mut timer = self.0.remove(0);
         let stays = match rung {
             Rung::Unread => true,
             Rung::Unfinished => may_ring_again(&timer, now),
@@ -130,26 +144,28 @@ impl Schedule {
         };
         // `engine/timers.rs` sees only the first timer, and would never find these.
         self.0.iter_mut().for_each(|other| wait_anew(other, now));
+        self.0.sort_by_key(|timer| timer.due);
+        self.spread();
         if stays {
             // An only timer needs no new version: its home rings it again in a moment.
             if !self.0.is_empty() {
-                put_off(&mut timer, soon);
+                put_off(&mut timer, now.saturating_add(PUT_OFF_MS));
             }
-            self.0.push(timer);
-        } else if rung == Rung::Condemned {
-            // The other timers are put off, so that they are not blamed for these losses.
-            self.0.iter_mut().for_each(|other| put_off(other, soon));
-        } else if timer.every > 0 {
-            (timer.due, timer.late) = (timer.time().saturating_add(timer.every), 0);
-            timer.after = timer.every;
-            catch_up(&mut timer, now.saturating_add(1));
-            wait_anew(&mut timer, now);
-            self.0.push(timer);
+            return Some(timer);
         }
+        if rung == Rung::Condemned || timer.every == 0 {
+            return None;
+        }
+        timer.due = timer.time().saturating_add(timer.every);
+        (timer.after, timer.late, timer.first_since) = (timer.every, 0, 0);
+        catch_up(&mut timer, now.saturating_add(1));
+        wait_anew(&mut timer, now);
+        Some(timer)
     }
 
-    /// Of the changes to one name, the last one counts.
-    fn change(&mut self, changes: Vec<TimerChange>, now: u64) {
+    /// Takes out the timers that are changed. Returns those to put in, with the one that rings `again`. Of the changes to one name, the last
+    /// one counts.
+    fn change(&mut self, again: Option<Timer>, changes: Vec<TimerChange>, now: u64) -> Vec<Timer> {
         let mut last = BTreeMap::new();
         for change in changes {
             match change {
@@ -158,25 +174,38 @@ impl Schedule {
             };
         }
         self.0.retain(|timer| !last.contains_key(&timer.name));
+        let again = again.filter(|timer| !last.contains_key(&timer.name));
         let mut new: Vec<Timer> = last.into_values().flatten().collect();
         // Those that are late keep their order.
         new.sort_by_key(|timer| timer.due);
-        for mut timer in new {
-            catch_up(&mut timer, now);
-            self.0.push(timer);
-        }
+        new.iter_mut().for_each(|timer| catch_up(timer, now));
+        again.into_iter().chain(new).collect()
     }
 
-    /// Sorts the timers, and gives each a millisecond of its own.
-    fn tidy(&mut self) {
-        self.0.sort_by_key(|timer| (timer.due, timer.time()));
+    /// Puts a timer in. If its millisecond is taken, it goes behind those that were wanted no later.
+    fn insert(&mut self, mut timer: Timer) {
+        let wanted = timer.due;
+        let mut at = self.0.partition_point(|it| it.due < wanted);
+        while self
+            .0
+            .get(at)
+            .is_some_and(|it| it.due == timer.due && it.time() <= wanted)
+        {
+            let next = timer.due.saturating_add(1);
+            put_off(&mut timer, next);
+            at += 1;
+        }
+        self.0.insert(at, timer);
+        self.spread();
+    }
+
+    /// Gives each timer a millisecond of its own.
+    fn spread(&mut self) {
         let mut free = 0;
         for timer in &mut self.0 {
             put_off(timer, free);
             free = timer.due.saturating_add(1);
         }
-        // Most servers have one, and should not keep room for four.
-        self.0.shrink_to_fit();
     }
 }
 

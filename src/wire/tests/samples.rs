@@ -491,6 +491,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
             name: "rounds".into(),
             every: 60_000,
             late: 1_000,
+            first_since: 1_700_000_002_000,
             ..timer.clone()
         }],
         ..backup(Content::State(state.clone()), &ring)

@@ -36,6 +36,20 @@ fn the_home_rings_when_a_server_wants_a_call() {
 }
 
 #[test]
+fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
+    // It was due at the time 5, and is the first since the time 101 or 99.
+    for (timed, suspicions) in [
+        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x65", 0),
+        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x63", 1),
+    ] {
+        let mut b = Fixture::of("b@h");
+        b.put("a@h", 1, 1, timed);
+        b.step(Input::Install(view(2, &["b@h", "c@h"])));
+        assert_eq!(b.engine.due_timers(100)[0].dead.len(), suspicions);
+    }
+}
+
+#[test]
 fn a_timer_rings_in_time_or_when_a_wrong_clock_has_set_it() {
     let (asked, after) = (1_000_000, 600_000);
     let timer = (asked + after, after);

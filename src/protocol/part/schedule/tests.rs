@@ -89,7 +89,37 @@ fn an_unfinished_round_rings_again_until_the_next_one_is_near() {
 fn a_deadly_timer_ends_and_those_behind_it_are_not_suspected() {
     let before = schedule([set("a", 10, 10), set("b", 20, 0), set("c", 9_000, 0)], 0);
     let after = ring(&before, Rung::Condemned, 5_000);
-    assert_eq!(dues(&after), [("b", 6_000), ("c", 9_000)]);
+    assert_eq!(dues(&after), [("b", 20), ("c", 9_000)]);
+    assert_eq!(after.0[0].first_since, 5_001);
+}
+
+#[test]
+fn a_timer_stays_suspect_while_it_is_the_first() {
+    let before = schedule([set("a", 10, 0), set("b", 20, 0)], 0);
+    let since = |change| {
+        let after = before
+            .after(None, vec![change], 5_000)
+            .expect("they are few");
+        after.0[0].first_since
+    };
+    assert_eq!(since(set("c", 10, 0)), 0);
+    assert_eq!(since(TimerChange::Cancel("a".into())), 5_001);
+}
+
+#[test]
+fn more_rounds_than_milliseconds_starve_no_timer() {
+    let rounds = (0..60).map(|n| set(&n.to_string(), 20, 20));
+    let mut timers = schedule(rounds.chain([set("once", 100, 0), set("", 100, 0)]), 0);
+    let mut rings = BTreeMap::new();
+    while timers.0[0].due < 1_000 {
+        *rings.entry(timers.0[0].name.clone()).or_insert(0) += 1;
+        timers = ring(&timers, Rung::Handled, timers.0[0].due);
+    }
+    assert_eq!((rings.remove("once"), rings.remove("")), (Some(1), Some(1)));
+    assert!(
+        rings.len() == 60 && rings.values().all(|count| *count > 12),
+        "{rings:?}"
+    );
 }
 
 #[test]
