@@ -291,7 +291,8 @@ fn a_cluster_outlives_no_runtime_and_leaves_nothing_behind() -> Res {
         let addr = cluster.node(0).addr();
         assert_eq!(Runtime::new()?.block_on(add(&cluster, 0, 1))?, 1);
         drop(cluster);
-        assert!(TcpStream::connect(addr).is_err());
+        // A process that another test starts just now has a copy of the socket, until its program is loaded.
+        crate::support::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
         let ip = addr.ip().to_string();
         let files = fs::read_dir(temp_dir())?.filter_map(Result::ok);
         let left = files.filter(|file| file.file_name().to_string_lossy().contains(&ip));
