@@ -108,10 +108,9 @@ pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
     first(snapshot).map(|(times, _)| times)
 }
 
-/// Since when a node may have had the call of the first timer of an encoded [`Snapshot`].
-pub fn rings_since(snapshot: &[u8]) -> Option<u64> {
-    let timer: Timer = growing::read(first(snapshot)?.1).ok()?;
-    Some(timer.due.max(timer.first_since))
+/// The first timer of an encoded [`Snapshot`].
+pub fn first_timer(snapshot: &[u8]) -> Option<Timer> {
+    growing::read(first(snapshot)?.1).ok()
 }
 
 /// The first two fields of the first timer, and all its bytes.

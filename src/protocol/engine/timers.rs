@@ -36,6 +36,9 @@ const LATER_MS: u64 = 60_000;
 /// How many of them a part compares at once.
 const LATER_MAX: usize = 50;
 
+/// By how much the clock of an owner may be ahead of ours, and still count as right.
+const AHEAD_MS: u64 = 100;
+
 /// A server whose time has come.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Due {
@@ -65,8 +68,8 @@ pub(super) fn due(
     });
     due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
     let due = due.into_iter().map(|key| Due {
-        // Each member that was lost since the timer was due, and the first in line, may have died with its call.
-        dead: suspects.lost_since(slots.snapshot(&key).and_then(snapshot::rings_since)),
+        // Each member that was lost since then may have died with its call.
+        dead: suspects.lost_since(rings_since(slots, &key, now)),
         key,
     });
     due.collect()
@@ -75,6 +78,18 @@ pub(super) fn due(
 /// The time of the timer for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.
 pub(super) fn time_of(slots: &Slots, key: &Key, now: u64) -> u64 {
     timer_of(slots, key).map_or(now, |(due, _)| due)
+}
+
+/// Since when a node may have had the call of a timer: it was due, and the first of its server. The owner's clock has said the latter. If
+/// that is ahead of ours, it must not hide the losses that the call causes.
+fn rings_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
+    let timer = snapshot::first_timer(slots.snapshot(key)?)?;
+    let is_ahead = timer.first_since > now.saturating_add(AHEAD_MS);
+    Some(if is_ahead {
+        timer.due
+    } else {
+        timer.due.max(timer.first_since)
+    })
 }
 
 /// When the server wants its call, and how long after it has asked.

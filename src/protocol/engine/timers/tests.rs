@@ -37,15 +37,16 @@ fn the_home_rings_when_a_server_wants_a_call() {
 
 #[test]
 fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
-    // It was due at the time 5, and is the first since the time 101 or 99.
+    // It was due at the time 5, and is the first since the time 21, 19, or 121 by a clock that is ahead.
     for (timed, suspicions) in [
-        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x65", 0),
-        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x63", 1),
+        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x15", 0),
+        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x13", 1),
+        ("\u{2}\u{7}\u{5}\0\0\0\0\0\x79", 1),
     ] {
         let mut b = Fixture::of("b@h");
         b.put("a@h", 1, 1, timed);
         b.step(Input::Install(view(2, &["b@h", "c@h"])));
-        assert_eq!(b.engine.due_timers(100)[0].dead.len(), suspicions);
+        assert_eq!(b.engine.due_timers(20)[0].dead.len(), suspicions);
     }
 }
 
