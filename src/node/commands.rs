@@ -66,7 +66,8 @@ impl Node {
             [] => Ok(Vec::new()),
             ["help"] => {
                 let line = |(usage, about)| format!("{usage:<27} {about}");
-                Ok(COMMANDS.map(line).to_vec())
+                let quotes = "A KEY with spaces stands in double quotes.".to_owned();
+                Ok(COMMANDS.map(line).into_iter().chain([quotes]).collect())
             }
             ["view"] => lines(&self.view()),
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),

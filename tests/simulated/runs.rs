@@ -191,3 +191,18 @@ fn who_waits_for_tokio_is_told_so_outside_of_a_runtime() {
 async fn who_waits_for_tokio_is_told_so_inside_of_a_runtime() {
     code_may_yield_and_must_not_sleep_in_tokio();
 }
+
+#[test]
+fn a_short_story_tells_of_the_server_that_the_failure_names() {
+    let run = || {
+        theatre().run(0..2, async |sim| {
+            sim.settle().await;
+            hall(&sim, "studio").call(Call::Count).await?;
+            for _ in 0..30 {
+                hall(&sim, "opera").call(Call::Count).await?;
+            }
+            Err("the studio is empty".into())
+        });
+    };
+    fails_with(&["hall 'studio' answers the test", "more)"], run);
+}

@@ -29,6 +29,9 @@ const SHORT_LINES: usize = 40;
 /// How many of them are the last ones of the run.
 const LAST_LINES: usize = 12;
 
+/// How many words of a reason are looked for among the keys.
+const WORDS_MAX: usize = 100;
+
 struct Line {
     at_ms: u64,
     /// Whether it tells of a fault, or of a handler that runs again or fails.
@@ -66,7 +69,18 @@ impl Story {
         let mut text = format!("seed {seed}: {reason}\n\n");
         let mut told: Vec<usize> = (0..self.lines.len()).rev().collect();
         if !is_whole {
-            told.sort_by_key(|at| self.distance(*at));
+            // What a server does whose key the reason names matters almost as much as a fault.
+            let words = reason.split(|c: char| !c.is_alphanumeric()).take(WORDS_MAX);
+            let keys: Vec<String> = words
+                .filter(|it| !it.is_empty())
+                .map(|it| format!("'{it}'"))
+                .collect();
+            let is_named = |at: usize| keys.iter().any(|key| self.lines[at].text.contains(key));
+            told.sort_by_cached_key(|at| match self.distance(*at) {
+                0 => 0,
+                _ if is_named(*at) => 1,
+                distance => distance + 1,
+            });
             told.truncate(SHORT_LINES);
         }
         told.sort_unstable();

@@ -17,12 +17,18 @@ impl Driver {
         };
         match (fault, gen_) {
             (Fault::LoseNode | Fault::LoseAnyNode, _) if self.may_lose(&node) => {
-                self.story.mark(format!("{} is lost", node.name));
+                self.story.mark(format!(
+                    "{} is lost, with all that has no backup yet",
+                    node.name
+                ));
                 self.nodes.kill(&node);
                 self.take_news();
             }
             (Fault::Cut, _) if self.may_lose(&node) => {
-                self.story.mark(format!("{} is cut off", node.name));
+                self.story.mark(format!(
+                    "{} is cut off, with all that has no backup yet",
+                    node.name
+                ));
                 self.nodes.cut(&node);
             }
             (_, None) => {}
