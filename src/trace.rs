@@ -245,8 +245,11 @@ impl CallSpan {
     }
 
     /// Polls a future in the span.
-    pub(crate) async fn around<T>(&self, mut future: Pin<&mut impl Future<Output = T>>) -> T {
-        poll_fn(|cx| self.in_scope(|| future.as_mut().poll(cx))).await
+    pub(crate) fn around<T>(
+        &self,
+        mut future: Pin<&mut impl Future<Output = T>>,
+    ) -> impl Future<Output = T> {
+        poll_fn(move |cx| self.in_scope(|| future.as_mut().poll(cx)))
     }
 
     #[inline]

@@ -184,12 +184,8 @@ impl<G: GenServer> AwakeServer<G> {
         let name = instance.key.name();
         let span = CallSpan::open::<G::Call>(G::NAME, name, request);
         let ran = {
-            let node = this_node.name.as_str();
-            let timed = pin!(blocked::timed(
-                node,
-                G::NAME,
-                self.run(instance, this_node, request)
-            ));
+            let run = pin!(self.run(instance, this_node, request));
+            let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
             span.around(pin!(contained(Some(instance.key.hash()), timed)))
                 .await
         };

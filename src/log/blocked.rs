@@ -5,7 +5,7 @@
 //! blocks all threads of the runtime. If the beats themselves come late, the whole process did not run.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, Weak};
@@ -88,35 +88,42 @@ pub(crate) fn sign_of_life() {
 }
 
 /// Runs a handler of that server type, and tells the log if it blocks its thread.
-pub(crate) async fn timed<T>(node: &str, server: &str, handler: impl Future<Output = T>) -> T {
-    let mut handler = pin!(handler);
-    poll_fn(|cx| {
+/// The caller pins it: an `async fn` would have room for it twice, and copy it for each call.
+pub(crate) fn timed<T>(
+    node: &str,
+    server: &str,
+    mut handler: Pin<&mut impl Future<Output = T>>,
+) -> impl Future<Output = T> {
+    poll_fn(move |cx| {
         let begun = BEATS.load(Relaxed);
         let polled = handler.as_mut().poll(cx);
         let beats = BEATS.load(Relaxed) - begun;
-        if beats >= LONG && let Some(suppressed) = HANDLERS.pass(server) {
+        if beats >= LONG
+            && let Some(suppressed) = HANDLERS.pass(server)
+        {
             let seconds = (BEAT * beats as u32).as_secs_f32();
             warn!(%node, suppressed, "a handler of '{server}' blocked its thread for {seconds:.0} s: 'tokio::task::spawn_blocking' is for such work");
         }
         polled
     })
-    .await
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use super::*;
 
     #[tokio::test]
     async fn a_handler_that_blocks_is_named() {
-        let quick = async { 5 };
+        let quick = pin!(async { 5 });
         assert_eq!(timed("a@h", "quick server", quick).await, 5);
         assert_eq!(
             HANDLERS.pass("quick server"),
             Some(0),
             "nothing was said of it"
         );
-        let slow = async { BEATS.fetch_add(LONG, Relaxed) };
+        let slow = pin!(async { BEATS.fetch_add(LONG, Relaxed) });
         timed("a@h", "slow server", slow).await;
         assert_eq!(HANDLERS.pass("slow server"), None, "the log has it already");
     }
