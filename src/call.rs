@@ -48,6 +48,8 @@ const DELETE: u8 = 2;
 const WHOM: u8 = 5;
 /// List the timers.
 const TIMERS: u8 = 6;
+/// Take the content of an import. A byte says whether it replaces a state; the content follows.
+const IMPORT: u8 = 7;
 
 /// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
 /// chain, the call waits until its client gives up.
@@ -100,6 +102,13 @@ pub(crate) enum Operation<'a> {
     Version,
     /// List the timers.
     Timers,
+    /// Take an encoded content of an import. Answers whether the server existed.
+    Import {
+        /// Whether a server that exists takes it, too.
+        replaces: bool,
+        /// See `transfer.rs`.
+        content: &'a [u8],
+    },
 }
 
 impl<'a> Operation<'a> {
@@ -116,6 +125,13 @@ impl<'a> Operation<'a> {
             requests::WATCH => Self::Version,
             WHOM => Self::Whom,
             TIMERS => Self::Timers,
+            IMPORT => {
+                let (replaces, content) = rest.split_first()?;
+                Self::Import {
+                    replaces: *replaces > 0,
+                    content,
+                }
+            }
             _ => requests::time_of(asked).map(|_| Self::Timer)?,
         })
     }
@@ -189,6 +205,16 @@ pub(crate) fn delete() -> Request {
 /// The request for the timers of a server.
 pub(crate) fn timers() -> Request {
     request_of(Blob::from(&[TIMERS]), false)
+}
+
+/// The request to take an encoded content of an import.
+pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
+    request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
+}
+
+/// Why a request fails that this release cannot read.
+pub(crate) fn of_another_release() -> CallFailure {
+    CallFailure::Codec("another release sent it".to_owned())
 }
 
 /// The same request, from a client with this id, or from a handler for which these servers wait.

@@ -161,23 +161,41 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
 /// Writes a state of a server type that has this [`VERSION`](crate::GenServer::VERSION).
 pub(crate) fn write_state<T: Serialize>(version: u32, state: &T) -> Result<Blob, String> {
     collect(|to| {
-        if version > 0 {
-            to.push(VERSIONED);
-            to.extend(version.to_le_bytes());
-        }
+        begin_state(version, to);
         append(state, to)
     })
 }
 
+/// Like [`write_state`], for a state that is in MessagePack already.
+pub(crate) fn join_state(version: u32, state: &[u8]) -> Result<Blob, String> {
+    collect(|to| {
+        begin_state(version, to);
+        to.extend(state);
+        Ok(())
+    })
+}
+
+fn begin_state(version: u32, to: &mut Vec<u8>) {
+    if version > 0 {
+        to.push(VERSIONED);
+        to.extend(version.to_le_bytes());
+    }
+}
+
+/// The version of a written state, and its MessagePack.
+pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
+    match bytes.split_first() {
+        Some((&VERSIONED, rest)) => match rest.split_first_chunk() {
+            Some((version, state)) => Ok((u32::from_le_bytes(*version), state)),
+            None => Err("it is cut off".to_owned()),
+        },
+        Some(_) | None => Ok((0, bytes)),
+    }
+}
+
 /// Reads a state, unless it has a later version than the server type here.
 pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<T, String> {
-    let (of_state, bytes) = match bytes.split_first() {
-        Some((&VERSIONED, rest)) => match rest.split_first_chunk() {
-            Some((version, state)) => (u32::from_le_bytes(*version), state),
-            None => return Err("it is cut off".to_owned()),
-        },
-        Some(_) | None => (0, bytes),
-    };
+    let (of_state, bytes) = split_state(bytes)?;
     if of_state > version {
         return Err(format!(
             "a later release wrote it: it has version {of_state}, and this node reads up to {version}; upgrade this node"

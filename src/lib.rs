@@ -82,6 +82,8 @@ mod supervisor;
 mod sync;
 pub mod testing;
 mod trace;
+#[doc(hidden)]
+pub mod transfer;
 mod wire;
 
 #[doc = "[ractor]: crate::guide::ractor\n"]

@@ -4,6 +4,7 @@ mod commands;
 mod life;
 pub(crate) mod names;
 mod platform;
+mod transfer;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;

@@ -210,7 +210,9 @@ impl CallSpan {
             Operation::Call { call, .. } => variant(call),
             Operation::Delete => Some("delete"),
             Operation::Timer => Some("timer"),
-            Operation::Whom | Operation::Version | Operation::Timers => return None,
+            Operation::Whom | Operation::Version | Operation::Timers | Operation::Import { .. } => {
+                return None;
+            }
         };
         let subscriber = dispatcher::get_default(Dispatch::clone);
         let layer = subscriber.downcast_ref::<CallLayer>()?;

@@ -8,7 +8,7 @@ use syn::UseTree;
 use syn::visit::Visit;
 
 /// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 23] = [
+const LAYERS: [&str; 24] = [
     "panics",
     "sync",
     "log",
@@ -21,6 +21,7 @@ const LAYERS: [&str; 23] = [
     "encoding",
     "call",
     "trace",
+    "transfer",
     "crash_file",
     "gen_server",
     "guardian",

@@ -12,8 +12,9 @@ use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::defect::Planted;
 
-/// What must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers, watchers and hints say nothing otherwise.
-const CASES: [&str; 10] = [
+/// What must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers, watchers, hints and exports say nothing otherwise.
+const CASES: [&str; 11] = [
+    "exports",
     "casts of handlers",
     "handlers held back",
     "handlers that waited in vain",

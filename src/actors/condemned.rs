@@ -27,7 +27,13 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
             None => "this call".to_owned(),
         },
         Some(Operation::Timer) => "the call of its timer".to_owned(),
-        Some(Operation::Delete | Operation::Timers | Operation::Whom | Operation::Version)
+        Some(
+            Operation::Delete
+            | Operation::Timers
+            | Operation::Import { .. }
+            | Operation::Whom
+            | Operation::Version,
+        )
         | None => "this request".to_owned(),
     };
     let reason =

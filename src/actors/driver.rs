@@ -253,6 +253,11 @@ impl Driver {
                     ver,
                 });
             }
+            ToPart::Rest(key) => {
+                if let Some(gen_) = self.part.engine().owns(&key) {
+                    self.rest(key, gen_);
+                }
+            }
             ToPart::Ended(server) => self.ended(&server, true),
             ToPart::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
             ToPart::Frame { from, bytes } => self.frame(&from, &bytes),

@@ -39,6 +39,8 @@ pub(crate) enum ToPart {
         from: u64,
         selection: Box<Selection>,
     },
+    /// An import is done with a server, which may go to rest now.
+    Rest(Key),
     /// A server has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
     /// A server has answered a call in its queue before its turn.

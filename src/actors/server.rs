@@ -4,6 +4,8 @@
 //! A panic ends the server: the report is an outcome like a reply, the state is gone, and the supervisor starts the server
 //! again from the last backup. [`server_slot`](super::server_slot) runs the servers.
 
+mod import;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -245,6 +247,7 @@ impl<G: GenServer> AwakeServer<G> {
             }
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
+            Some(Operation::Import { replaces, content }) => live.import::<G>(replaces, content),
             Some(Operation::Whom) => live.whom(),
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
@@ -264,7 +267,7 @@ impl<G: GenServer> AwakeServer<G> {
                     let crash = condemned::report(&this_node.name, G::NAME, name, (nodes, asked));
                     CallFailure::Crashed(crash)
                 }
-                None => CallFailure::Codec("another release sent it".to_owned()),
+                None => call::of_another_release(),
             }),
         };
         let written = done.and_then(|done| {
@@ -489,6 +492,24 @@ impl<S: Serialize + Send + 'static> Live<S> {
             change,
             timers,
             casts,
+        })
+    }
+
+    /// Takes the content of an import, and answers whether the server existed.
+    fn import<G: GenServer>(
+        &mut self,
+        replaces: bool,
+        content: &[u8],
+    ) -> Result<Done, CallFailure> {
+        let reply = call::answered(&self.backup.state().is_some()).map_err(CallFailure::Codec)?;
+        let Some((change, timers)) = import::changes::<G>(&self.backup, replaces, content)? else {
+            return Ok(Done::plain(reply, Change::None));
+        };
+        // The next call reads the backup.
+        discard(self.state.take());
+        Ok(Done {
+            timers,
+            ..Done::plain(reply, change)
         })
     }
 

@@ -31,8 +31,8 @@ use super::refusal::{Ended, Refusal};
 use crate::log::unlinked;
 use crate::protocol::types::NodeName;
 
-/// The longest question, in bytes.
-pub(crate) const QUESTION_MAX: usize = 2 << 20;
+/// The longest question, in bytes: an import with the largest server, as text.
+pub(crate) const QUESTION_MAX: usize = 24 << 20;
 /// How often a node says that it still works on an answer.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
 /// After how much silence a node counts as lost.

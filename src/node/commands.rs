@@ -7,11 +7,12 @@ use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::Whereis;
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
+use crate::transfer;
 
 use super::Node;
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 12] = [
+const COMMANDS: [(&str, &str); 14] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -35,6 +36,14 @@ const COMMANDS: [(&str, &str); 12] = [
         "lists the timers of a server, the next one first",
     ),
     ("delete TYPE KEY", "deletes a server with its state"),
+    (
+        "export FILE",
+        "writes all servers of the cluster as lines of JSON",
+    ),
+    (
+        "import FILE [--replace]",
+        "reads them; one that exists stays, unless it is replaced",
+    ),
     (
         "connect NAME[@HOST[:PORT]]",
         "joins this node and another into one cluster",
@@ -121,6 +130,12 @@ impl Node {
                     true => Ok(vec!["deleted".to_owned()]),
                     false => Err(failed("there is no such server")),
                 }
+            }
+            ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),
+            [transfer::ORDER, order] => {
+                let order = transfer::of_word(order).map_err(failed)?;
+                let reply = Box::pin(self.transfer(order)).await.map_err(failed)?;
+                Ok(vec![transfer::word(&reply)])
             }
             ["connect", peer] => done(self.connect(peer).await),
             ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),

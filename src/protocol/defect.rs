@@ -97,6 +97,8 @@ defects! {
     TimerKept,
     /// A repeated timer ends when the handler of a round fails.
     FailureEndsRounds,
+    /// A home lists its servers before its barrier is complete.
+    ListBeforeBarrier,
     /// A server goes to rest although a node waits for its next change.
     WatchedRests,
     /// A request follows a hint to a node that is no active member any more.
@@ -252,7 +254,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 71);
+        assert_eq!(Defect::ALL.len(), 72);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -67,7 +67,7 @@ pub use machine::Engine;
 pub use messages::{
     Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
-pub use selection::{Page, Selection};
+pub use selection::{ListedBackup, Page, Selection};
 pub use slots::PREFETCHED;
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;

@@ -48,7 +48,7 @@
 //!   may be wrong in any way: the receiver follows no hint of its own, but asks the home.
 //! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is.
 //! - **Census** (`engine/census.rs`). All members together list or count the keys of a range, each those whose home it is,
-//!   within one view.
+//!   within one view. For an export they list the backups, too.
 //!
 //! # Views
 //!

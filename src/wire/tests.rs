@@ -1,5 +1,6 @@
 //! Tests the frames, as nodes send them, and as bytes that make no sense.
 
+mod calls;
 mod later;
 pub(crate) mod recorded;
 mod samples;

@@ -279,6 +279,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             to: Some(number(dice, 3)),
             selection: Some(Box::new(Selection {
                 most: Some(number(dice, 3)),
+                backups: token.is_multiple_of(2),
                 ..Selection::default()
             })),
         },
@@ -288,6 +289,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
                 to: number(dice, 3),
                 keys: vec![key; dice.between(0, 300) as usize],
                 count: number(dice, 3).checked_sub(1),
+                backups: token.is_multiple_of(2).then(Vec::new),
             },
         },
         18 => Msg::Patch(Patch {

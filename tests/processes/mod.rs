@@ -10,6 +10,7 @@ mod clocks;
 mod clusters;
 mod deadly_calls;
 mod elsewhere;
+mod exports;
 mod failover;
 mod files;
 mod forgetting;

@@ -31,6 +31,8 @@ pub enum Event {
     Resume(u64),
     /// The watcher of the process may ask again.
     Follow(u64),
+    /// The operator asks for some backups.
+    Export,
     /// The books look whether the cluster is calm.
     Look,
     Arrive(Arrival),
@@ -149,6 +151,7 @@ impl Cluster {
         plan.casts = if naps.percent(30) { 30 } else { 0 };
         plan.timers = if naps.percent(30) { 50 } else { 0 };
         plan.has_watchers = naps.percent(25);
+        plan.has_exports = seed % 16 == 3;
         if seed % 4 == 2 {
             plan.anonymous = 60;
         }
@@ -253,6 +256,7 @@ impl Cluster {
             }
             Event::Resume(p) => self.read_held(p),
             Event::Follow(p) => self.follow(p),
+            Event::Export => self.export(),
             Event::Look => self.look(),
             Event::Arrive(arrival) => {
                 if let Some((to, from, payload)) = self.network.arrive(arrival) {
@@ -350,6 +354,7 @@ fn process_of(event: &Event) -> Option<u64> {
         Event::Arrive(_)
         | Event::Client(_)
         | Event::GiveUp { .. }
+        | Event::Export
         | Event::Look
         | Event::Fault
         | Event::Mend(_)

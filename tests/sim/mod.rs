@@ -20,6 +20,7 @@ pub mod calls;
 pub mod calm;
 pub mod clients;
 pub mod cluster;
+pub mod exports;
 pub mod faults;
 pub mod invariants;
 pub mod links;

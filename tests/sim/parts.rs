@@ -242,7 +242,10 @@ impl Cluster {
                 self.answer_client(token, &answer);
             }
             Effect::Found { .. } => {}
-            Effect::Listed { token, page } => drop(self.clients.pages.insert(token, page)),
+            Effect::Listed { token, page } => {
+                self.exported(token, &page);
+                self.clients.pages.insert(token, page);
+            }
             Effect::Changed(_) => self.hear_change(p),
 
             Effect::Start {

@@ -65,6 +65,8 @@ pub struct Plan {
     pub timers: u64,
     /// Whether each node waits for the changes of one key.
     pub has_watchers: bool,
+    /// Whether an operator exports all the time.
+    pub has_exports: bool,
     /// Of a state with so many bytes, only what has changed goes to a keeper.
     pub large_from: usize,
     /// Whether every other node hosts no server types, and passes all requests on.
@@ -129,6 +131,7 @@ impl Plan {
             casts: 0,
             timers: 0,
             has_watchers: false,
+            has_exports: false,
             large_from: usize::MAX,
             has_frontends: false,
             by_number: false,

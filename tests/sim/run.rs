@@ -63,6 +63,9 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
         cluster.after(10 * client as u64, Event::Client(client));
     }
     cluster.after(0, Event::Look);
+    if cluster.plan.has_exports {
+        cluster.after(0, Event::Export);
+    }
     cluster.after(500, Event::Fault);
     cluster.network.weather = cluster.plan.weather.clone();
     cluster.run_until(cluster.now + cluster.plan.safety_ms);

@@ -50,6 +50,15 @@ pub enum Incident {
     TimerCondemned(OpId),
 }
 
+/// The operations in a backup.
+pub fn log_in(backup: &[u8]) -> Vec<OpId> {
+    let backup = Backup::read(backup, 0).expect("it is whole");
+    backup
+        .state()
+        .map(|it| decode::<State>(it).log)
+        .unwrap_or_default()
+}
+
 impl Server {
     pub fn start(gen_: Epoch, instance: u64, data: &[u8], ver: u64, plan: &Plan) -> Self {
         let backup = Backup::read(data, ver).expect("it is whole");

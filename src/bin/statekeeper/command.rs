@@ -17,6 +17,8 @@ use crate::verb::{self, Verb};
 pub(crate) const ID: &str = "--id";
 /// The option that goes on with a list.
 pub(crate) const AFTER: &str = "--after";
+/// The option that lets an import overwrite servers.
+pub(crate) const REPLACE: &str = "--replace";
 
 /// A command of the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,6 +78,18 @@ pub(crate) enum Command {
         player: String,
         /// The request id, as for a reward.
         id: Option<u128>,
+    },
+    /// Write all servers into a file.
+    Export {
+        /// Its path, for the shell.
+        file: String,
+    },
+    /// Create the servers of a file.
+    Import {
+        /// Its path, for the shell.
+        file: String,
+        /// Whether servers that exist are overwritten.
+        replaces: bool,
     },
     /// Vouch that nodes are gone for good.
     Forget {
@@ -188,7 +202,6 @@ pub(crate) fn parse(line: &str) -> Result<Option<Command>, ParseError> {
         return Err(ParseError::Syntax(why));
     }
     // An option in the place of a name was meant as an option.
-    let is_option = |word: &Word| word.bare && word.text.starts_with("--");
     if verb.entry().arguments.starts_with("PLAYER") && arguments.first().is_some_and(is_option) {
         return Err(ParseError::Usage(verb));
     }
@@ -262,6 +275,19 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
                 id: Some(id.text.parse().ok()?),
             })
         }
+        (Verb::Export, [file]) if !is_option(file) => Some(Command::Export { file: text(file) }),
+        (Verb::Import, [file]) if !is_option(file) => Some(Command::Import {
+            file: text(file),
+            replaces: false,
+        }),
+        (Verb::Import, [file, option] | [option, file])
+            if option.text == REPLACE && !is_option(file) =>
+        {
+            Some(Command::Import {
+                file: text(file),
+                replaces: true,
+            })
+        }
         (Verb::Forget, [_, ..]) => Some(Command::Forget {
             nodes: arguments.iter().map(text).collect(),
         }),
@@ -282,6 +308,8 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             | Verb::Counters
             | Verb::Kill
             | Verb::DeletePlayer
+            | Verb::Export
+            | Verb::Import
             | Verb::Forget
             | Verb::AcceptLoss
             | Verb::Leave
@@ -292,9 +320,12 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
     }
 }
 
+fn is_option(word: &Word) -> bool {
+    word.bare && word.text.starts_with("--")
+}
+
 /// The list of players from `[BEGINNING] [--after NAME]`.
 fn players(arguments: &[Word]) -> Option<Command> {
-    let is_option = |word: &Word| word.bare && word.text.starts_with("--");
     let (beginning, after) = match arguments {
         [beginning @ .., option, after] if option.bare && option.text == AFTER => {
             (beginning, Some(after.text.clone()))

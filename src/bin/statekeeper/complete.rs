@@ -1,6 +1,6 @@
 //! Finds the completions for the Tab key. The functions are pure.
 
-use crate::command::{AFTER, ID};
+use crate::command::{AFTER, ID, REPLACE};
 use crate::verb::Verb;
 
 /// How many candidates are offered at most.
@@ -85,6 +85,7 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
         (Verb::RewardPlayer, [_, _]) | (Verb::DeletePlayer, [_]) => {
             Candidates::Words(vec![ID.to_owned()])
         }
+        (Verb::Import, [_]) => Candidates::Words(vec![REPLACE.to_owned()]),
         (Verb::Forget, _) => Candidates::Members,
         (Verb::Help, []) => Candidates::Words(verbs()),
         (
@@ -100,6 +101,8 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
             | Verb::Counters
             | Verb::Kill
             | Verb::DeletePlayer
+            | Verb::Export
+            | Verb::Import
             | Verb::AcceptLoss
             | Verb::Leave
             | Verb::Help

@@ -4,6 +4,7 @@
 use statekeeper::Node;
 use statekeeper::NodeName;
 use statekeeper::door::{Answer, Question};
+use statekeeper::transfer;
 
 use crate::command::{Command, parse};
 use crate::complete::{self, Candidates};
@@ -16,6 +17,9 @@ const SHOWN_MAX: usize = 100;
 /// Answers a shell.
 pub(crate) async fn answer(node: Node, question: Question) -> Answer {
     match question {
+        Question::Run { ref line, .. } if line.starts_with(transfer::ORDER) => {
+            node.answer(question).await
+        }
         Question::Run { line, person } => match parse(&line) {
             Ok(Some(command)) => execute(&node, command, person).await,
             Ok(None) => Ok(Vec::new()),
@@ -103,6 +107,7 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
                 Err(failure) => Err(render::delete_error(&failure, &player, id)),
             }
         }
+        Command::Export { .. } | Command::Import { .. } => Err(transfer::FOR_THE_SHELL.to_owned()),
         Command::Forget { nodes } => {
             let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
             match node.forget(&names).await {

@@ -8,6 +8,7 @@
 //!                 ├─ service    what systemd is told
 //!                 ├─ signals ─ job   the end, and what the shell that started the program wants
 //!                 └─ shell ─┬─ editor      a terminal
+//!                           ├─ transfer    export and import: the shell has the file
 //!                           └─ place       the node of this process, or with --remsh another one
 //!                               └─ execute ─┬─ command ─ verb, syntax ─ pasted   a line in, a command out
 //!                                           ├─ complete           what the Tab key offers
@@ -36,6 +37,7 @@ mod shell;
 mod signals;
 mod syntax;
 mod task;
+mod transfer;
 mod usage;
 mod verb;
 

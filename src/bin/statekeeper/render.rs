@@ -25,6 +25,11 @@ pub(crate) fn error(error: &impl ToString) -> String {
     one_line(&format!("error: {}", error.to_string()))
 }
 
+/// So many servers, in words.
+pub(crate) fn servers(count: u64) -> String {
+    format!("{count} server{}", if count == 1 { "" } else { "s" })
+}
+
 /// Why a call has no reply, in one line.
 pub(crate) fn call_error(failure: &CallError) -> String {
     match failure {

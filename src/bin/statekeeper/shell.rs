@@ -15,6 +15,7 @@ use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use statekeeper::door::{Answer, Question};
+use statekeeper::transfer::FOR_THE_SHELL;
 
 use crate::command::{Command, parse};
 use crate::editor::Editor;
@@ -25,6 +26,7 @@ use crate::pasted::is_blank;
 use crate::place::Place;
 use crate::render;
 use crate::signals::{Received, Signals};
+use crate::transfer;
 
 /// The text for a user who has stopped waiting for an answer.
 const GIVEN_UP: &str =
@@ -66,6 +68,14 @@ struct Outcome {
     answer: Answer,
     /// Set if the shell ends with this line.
     last: Option<Last>,
+}
+
+/// Where a line comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Typed {
+    ByPerson,
+    InScript,
+    AsArgument,
 }
 
 /// A command that ends the shell.
@@ -131,7 +141,19 @@ pub(crate) async fn run(
 
 /// Carries out one line, as from a script. Returns whether that failed.
 pub(crate) async fn run_one(place: &Place, line: &str) -> bool {
-    let answer = outcome(place, line, false).await.answer;
+    // An export must remove what it has begun. Any other command just ends with the process.
+    let is_export = matches!(parse(line), Ok(Some(Command::Export { .. })));
+    let signal = async {
+        match is_export.then(Signals::new) {
+            Some(Ok(mut signals)) => signals.any().await,
+            _ => std::future::pending().await,
+        }
+    };
+    let answer = tokio::select! {
+        biased;
+        signal = signal => std::process::exit(signal.code()),
+        outcome = outcome(place, line, Typed::AsArgument) => outcome.answer,
+    };
     let written = tell(&answer);
     answer.is_err() || written.is_err_and(|error| is_failure(&error))
 }
@@ -185,7 +207,7 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
         number += 1;
         let Outcome { answer, last } = match input {
             Input::Line(line) => tokio::select! {
-                outcome = outcome(place, &line, false) => outcome,
+                outcome = outcome(place, &line, Typed::InScript) => outcome,
                 _ = signals.any() => return ended,
             },
             Input::Bad(why) => Outcome {
@@ -234,7 +256,8 @@ async fn run_side_by_side(place: &Place, signals: &mut Signals) -> Ended {
         number += 1;
         match input.unwrap_or(Input::End) {
             Input::Line(line) => {
-                under_way.push(async move { (number, outcome(place, &line, false).await) });
+                under_way
+                    .push(async move { (number, outcome(place, &line, Typed::InScript).await) });
             }
             Input::Bad(why) => {
                 let answer = Err(render::error(&why));
@@ -283,7 +306,7 @@ async fn run_editor(place: &Place, editor: &mut Editor, signals: &mut Signals) -
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             number += 1;
             let outcome = tokio::select! {
-                outcome = outcome(place, line, true) => outcome,
+                outcome = outcome(place, line, Typed::ByPerson) => outcome,
                 signal = signals.any() => match signal {
                     // The lines that were pasted after this one are dropped, too.
                     Received::Interrupt if given_up().is_ok() && signals.forget_interrupts().is_ok() => break,
@@ -308,7 +331,8 @@ fn given_up() -> io::Result<()> {
 }
 
 /// Has the node carry out a line. `quit` and `leave` also end the shell; the node of this process leaves after that.
-async fn outcome(place: &Place, line: &str, person: bool) -> Outcome {
+async fn outcome(place: &Place, line: &str, typed: Typed) -> Outcome {
+    let person = typed == Typed::ByPerson;
     let command = parse(line);
     let last = match command {
         Ok(Some(Command::Quit)) => Some(Last::Quit),
@@ -322,5 +346,16 @@ async fn outcome(place: &Place, line: &str, person: bool) -> Outcome {
     // The node may belong to another program, whose commands know no byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = place.ask(Question::Run { line, person }).await;
+    if !matches!(&answer, Err(error) if error == FOR_THE_SHELL) {
+        return Outcome { answer, last };
+    }
+    let answer = match command {
+        Ok(Some(Command::Export { file })) => transfer::export(place, &file).await,
+        Ok(Some(Command::Import { file, replaces })) => {
+            transfer::import(place, &file, replaces, typed == Typed::AsArgument).await
+        }
+        Err(failure) => Err(render::error(&failure)),
+        Ok(_) => answer,
+    };
     Outcome { answer, last }
 }

@@ -27,6 +27,10 @@ pub(crate) enum Verb {
     Kill,
     /// See [`Command::DeletePlayer`](crate::command::Command::DeletePlayer).
     DeletePlayer,
+    /// See [`Command::Export`](crate::command::Command::Export).
+    Export,
+    /// See [`Command::Import`](crate::command::Command::Import).
+    Import,
     /// See [`Command::Forget`](crate::command::Command::Forget).
     Forget,
     /// See [`Command::AcceptLoss`](crate::command::Command::AcceptLoss).
@@ -67,7 +71,7 @@ impl Entry {
 
 impl Verb {
     /// All commands, in the order of `help`.
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::Connect,
         Self::Ping,
         Self::Nodes,
@@ -80,6 +84,8 @@ impl Verb {
         Self::Counters,
         Self::Kill,
         Self::DeletePlayer,
+        Self::Export,
+        Self::Import,
         Self::Forget,
         Self::AcceptLoss,
         Self::Leave,
@@ -186,6 +192,22 @@ impl Verb {
                 about: "deletes a player and its points for good",
                 details: "Deletes a player with its points and its backups, wherever it is. The next reward begins a new one at 0. Asked again with the same --id, it deletes no player that came later.",
             },
+            Self::Export => Entry {
+                name: "export",
+                arguments: "FILE",
+                erlang: "export(\"players.jsonl\").",
+                example: "export players.jsonl",
+                about: "writes all players into a new file",
+                details: "Writes each server of the cluster, such as a player, as one line of JSON, while clients go on. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
+            },
+            Self::Import => Entry {
+                name: "import",
+                arguments: "FILE [--replace]",
+                erlang: "import(\"players.jsonl\").",
+                example: "import players.jsonl",
+                about: "reads what 'export' has written",
+                details: "Creates the servers of a file that 'export' has written, in this cluster or another one. A server that exists stays as it is; with --replace it gets the state and the timers of the file.",
+            },
             Self::Forget => Entry {
                 name: "forget",
                 arguments: "NAME...",
@@ -245,6 +267,8 @@ impl Verb {
             | Self::RewardPlayer
             | Self::Kill
             | Self::DeletePlayer
+            | Self::Export
+            | Self::Import
             | Self::Forget
             | Self::AcceptLoss
             | Self::Leave

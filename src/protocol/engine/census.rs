@@ -13,6 +13,10 @@
 //! The homes select and count, so only wanted names travel. A member with many keys may answer for a shorter range. The others are then asked
 //! again for that range, since a count cannot be cut.
 //!
+//! A list may have the backups of its servers. Each has all that was acknowledged before the list began. Its home is the owner or a keeper,
+//! and so has what was acknowledged in this epoch. The barrier has brought it what was acknowledged in earlier epochs. A later epoch
+//! acknowledges nothing before one of our members has installed it, and all of them were still in our epoch when they answered.
+//!
 //! Rule: **Census** (directory).
 //!
 //! [`Censuses`] owns the lists under way. [`Lister`] only reads the context and the slots.
@@ -24,7 +28,8 @@ use super::context::Context;
 use super::effect::{Effect, Effects};
 use super::messages::{Answer, Msg};
 use super::selection::{Page, Selection};
-use super::slots::Slots;
+use super::slots::{Slot, Slots};
+use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::is_blank;
 use crate::protocol::types::{Kind, NodeId};
 
@@ -33,6 +38,9 @@ const PAGE: u64 = 4_096;
 
 /// The most lists that a part makes at a time. Further ones are refused.
 pub(crate) const CENSUSES_MAX: usize = 16;
+
+/// After so many ticks, a member is asked again for backups. The wait then doubles: each question brings a large answer.
+const BACKUPS_AGAIN: u64 = 5;
 
 /// After so many ticks, a list without all answers is given up.
 const PATIENCE: u64 = 100;
@@ -51,6 +59,8 @@ struct Census {
     selection: Selection,
     /// The tick when it began.
     since: u64,
+    /// The tick from which those who have not answered are asked again.
+    again: u64,
     /// The members that have answered in this epoch, for these hashes.
     heard: BTreeMap<NodeId, Page>,
 }
@@ -64,6 +74,7 @@ impl Censuses {
     pub(super) fn forget_answers(&mut self) {
         for census in self.by_token.values_mut() {
             census.heard.clear();
+            census.again = 0;
         }
     }
 
@@ -101,6 +112,7 @@ impl Lister<'_> {
             hashes: from..self.end(from, PAGE),
             selection,
             since: self.cx.tick,
+            again: 0,
             heard: BTreeMap::new(),
         };
         self.censuses.by_token.insert(token, census);
@@ -111,7 +123,10 @@ impl Lister<'_> {
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
         let all = &mut self.censuses.by_token;
         all.retain(|_, census| self.cx.tick - census.since < PATIENCE);
-        for token in self.censuses.tokens() {
+        let due = all
+            .iter()
+            .filter(|(_, census)| census.again <= self.cx.tick);
+        for token in due.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.ask(leased, token, out);
         }
     }
@@ -124,23 +139,33 @@ impl Lister<'_> {
         hashes: Range<u64>,
         selection: &Selection,
     ) -> Option<Page> {
-        if !leased || !self.cx.barrier.is_complete() || !self.cx.layout.has_enough_members() {
+        let knows_all =
+            self.cx.barrier.is_complete() || self.cx.planted.has(Defect::ListBeforeBarrier);
+        if !leased || !knows_all || !self.cx.layout.has_enough_members() {
             return None;
         }
         // The sweep has ended before the barrier.
         let table = self.slots.unswept();
         let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE));
-        let key_at = |place| {
+        let server_at = |place| {
             let (hash, _) = table
                 .role_at(place)
                 .filter(|(hash, _)| hashes.contains(hash))?;
             let (key, slot) = table.content_at(place)?;
-            (key.kind() == kind && !is_blank(slot.data())).then(|| key.with(hash))
+            let is_wanted = selection.backups || key.kind() == kind;
+            (is_wanted && !is_blank(slot.data())).then(|| (key.with(hash), slot))
         };
-        let keys = (0..table.places())
-            .filter_map(key_at)
-            .filter(|key| selection.has(key.name()) && self.cx.layout.is_home(key));
-        Some(selection.page(hashes.end, keys.collect()))
+        let servers = (0..table.places())
+            .filter_map(server_at)
+            .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key));
+        if !selection.backups {
+            return Some(selection.page(hashes.end, servers.map(|(key, _)| key).collect()));
+        }
+        let backups = servers.map(|(key, slot)| match slot {
+            Slot::Own(own) => (key, own.gen_, own.ver, slot.data()),
+            Slot::Rec(rec) => (key, rec.gen_, rec.ver, slot.data()),
+        });
+        Some(Page::of_backups(hashes.end, backups.collect()))
     }
 
     /// Takes the answer of a member.
@@ -149,11 +174,18 @@ impl Lister<'_> {
         leased: bool,
         from: NodeId,
         token: u64,
-        mut page: Page,
+        page: Page,
         out: &mut dyn Effects,
     ) {
+        if self.note(from, token, page, out) {
+            self.ask(leased, token, out);
+        }
+    }
+
+    /// Notes an answer, and ends the list if it was the last one. Returns whether it has shortened the range.
+    fn note(&mut self, from: NodeId, token: u64, mut page: Page, out: &mut dyn Effects) -> bool {
         let Some(census) = self.censuses.by_token.get_mut(&token) else {
-            return;
+            return false;
         };
         let Census {
             hashes,
@@ -169,7 +201,7 @@ impl Lister<'_> {
         }
         // It may answer the question for a longer range.
         if page.to > hashes.end || page.to <= hashes.start {
-            return;
+            return false;
         }
         let is_shorter = page.to < hashes.end;
         if is_shorter {
@@ -179,13 +211,14 @@ impl Lister<'_> {
         heard.insert(from, page);
         if self.cx.layout.view().ids().all(|id| heard.contains_key(id)) {
             let pages = std::mem::take(heard).into_values();
-            let mut page = pages.fold(Page::default(), |all, page| selection.join(all, page));
+            let mut page = pages
+                .reduce(|all, page| selection.join(page, all))
+                .unwrap_or_default();
             page.keys.sort_unstable();
             self.censuses.by_token.remove(&token);
             out.push(Effect::Listed { token, page });
-        } else if is_shorter {
-            self.ask(leased, token, out);
         }
+        is_shorter
     }
 
     /// The end of a range in which this node has about so many keys. The hashes are spread evenly, and none is `u64::MAX`.
@@ -194,26 +227,40 @@ impl Lister<'_> {
         from.saturating_add(span.saturating_mul(keys))
     }
 
-    /// Asks the members that have not answered.
+    /// Asks the members that have not answered. This node is the first, since its answer may shorten the range.
     fn ask(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
-        let Some(census) = self.censuses.by_token.get(&token) else {
+        let me = self.cx.layout.me();
+        if let Some(census) = self.censuses.by_token.get(&token)
+            && !census.heard.contains_key(me)
+            && let Some(page) = self.page(
+                leased,
+                census.kind,
+                census.hashes.clone(),
+                &census.selection,
+            )
+        {
+            self.note(me.clone(), token, page, out);
+        }
+        let Some(census) = self.censuses.by_token.get_mut(&token) else {
             return;
         };
-        let (layout, kind, hashes) = (&self.cx.layout, census.kind, census.hashes.clone());
-        for to in layout.peers().filter(|id| !census.heard.contains_key(id)) {
+        if census.selection.backups {
+            census.again = self.cx.tick + BACKUPS_AGAIN.max(self.cx.tick - census.since);
+        }
+        for to in self
+            .cx
+            .layout
+            .peers()
+            .filter(|id| !census.heard.contains_key(id))
+        {
             let msg = Msg::ListKeys {
                 token,
-                kind,
-                from: hashes.start,
-                to: Some(hashes.end),
+                kind: census.kind,
+                from: census.hashes.start,
+                to: Some(census.hashes.end),
                 selection: Some(Box::new(census.selection.clone())),
             };
             out.send(to, msg);
-        }
-        if !census.heard.contains_key(layout.me())
-            && let Some(page) = self.page(leased, kind, hashes, &census.selection)
-        {
-            self.listed(leased, layout.me().clone(), token, page, out);
         }
     }
 }

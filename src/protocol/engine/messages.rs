@@ -622,7 +622,7 @@ impl Msg {
             Self::ListKeys { selection, .. } => selection
                 .as_ref()
                 .map_or(0, |it| it.prefix.len() + it.after.len()),
-            Self::Keys { page, .. } => page.keys.len() * size_of::<Key>(),
+            Self::Keys { page, .. } => page.content_bytes(),
             Self::Reply {
                 answer: Answer::Reply(bytes),
                 ..

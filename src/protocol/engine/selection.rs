@@ -2,8 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::protocol::blob::Blob;
 use crate::protocol::growing::is_default;
-use crate::protocol::types::Key;
+use crate::protocol::types::{Epoch, Key};
+
+/// The most bytes of backups in the page of one member, unless it has a single backup.
+const BACKUPS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Which keys of a server type a client wants. By default all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -14,6 +18,9 @@ pub struct Selection {
     pub after: String,
     /// Only so many are listed, those with the least names. All are counted.
     pub most: Option<u64>,
+    /// The client wants the backups of all servers, of any type, in place of keys.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: bool,
 }
 
 /// The keys of a range of hashes.
@@ -26,9 +33,75 @@ pub struct Page {
     /// How many keys of the range are selected. None from a node of 0.2.2, which knows no [`Selection`] and lists all.
     #[serde(default, skip_serializing_if = "is_default")]
     pub count: Option<u64>,
+    /// The backups of the range. None if they are not wanted, or if a member's release does not send them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: Option<Vec<ListedBackup>>,
+}
+
+/// What the home of a key has of its server.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct ListedBackup {
+    /// The server.
+    pub key: Key,
+    /// The generation of the backup.
+    pub gen_: Epoch,
+    /// Its version.
+    pub ver: u64,
+    /// The encoded [`Snapshot`](crate::protocol::snapshot::Snapshot).
+    pub data: Blob,
+}
+
+impl Page {
+    /// The page with the backups of a range that ends before `to`, or of its beginning if they are large. `all` has each key with its
+    /// generation, version and backup.
+    pub(super) fn of_backups(mut to: u64, mut all: Vec<(Key, Epoch, u64, &[u8])>) -> Self {
+        all.sort_unstable_by_key(|(key, ..)| key.hash());
+        let (mut backups, mut bytes) = (Vec::<ListedBackup>::new(), 0);
+        for (key, gen_, ver, data) in all {
+            bytes += key.name().len() + data.len();
+            if bytes > BACKUPS_BYTES_MAX
+                && backups
+                    .last()
+                    .is_some_and(|last| last.key.hash() < key.hash())
+            {
+                to = key.hash();
+                break;
+            }
+            backups.push(ListedBackup {
+                key,
+                gen_,
+                ver,
+                data: data.into(),
+            });
+        }
+        Self {
+            to,
+            keys: Vec::new(),
+            count: Some(backups.len() as u64),
+            backups: Some(backups),
+        }
+    }
+
+    /// About how many bytes its keys and backups have.
+    pub(super) fn content_bytes(&self) -> usize {
+        let of_backups = self
+            .backups
+            .iter()
+            .flatten()
+            .map(|it| size_of::<ListedBackup>() + it.data.len());
+        self.keys.len() * size_of::<Key>() + of_backups.sum::<usize>()
+    }
 }
 
 impl Selection {
+    /// The backups of all servers.
+    pub fn backups() -> Self {
+        Self {
+            backups: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn has(&self, name: &str) -> bool {
         name.starts_with(&self.prefix) && name > self.after.as_str()
     }
@@ -36,7 +109,15 @@ impl Selection {
     /// The page of a range with these selected keys.
     pub(super) fn page(&self, to: u64, keys: Vec<Key>) -> Page {
         let count = Some(keys.len() as u64);
-        self.join(Page::default(), Page { to, keys, count })
+        self.join(
+            Page::default(),
+            Page {
+                to,
+                keys,
+                count,
+                backups: None,
+            },
+        )
     }
 
     /// One page of two that have no key in common.
@@ -52,10 +133,15 @@ impl Selection {
             .count
             .unwrap_or(0)
             .saturating_add(other.count.unwrap_or(0));
+        let backups = one.backups.zip(other.backups).map(|(mut all, more)| {
+            all.extend(more);
+            all
+        });
         Page {
             to: one.to.max(other.to),
             keys,
             count: Some(count),
+            backups,
         }
     }
 }

@@ -2,20 +2,18 @@
 
 use super::super::*;
 use super::recorded::{check, check_growing, check_whole};
-use crate::call::{self, CallFailure, Passing, Question};
-use crate::error::Crash;
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, Piece};
-use crate::protocol::engine::{Answer, Located, Page, Patch, Report, Request, Selection};
+use crate::protocol::engine::{
+    Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
+};
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
-use crate::protocol::part::requests;
 use crate::protocol::ring::{Ids, RING_LEN, Ring};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
 use crate::protocol::types::{Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId};
 use crate::protocol::view::View;
-use crate::trace::Trace;
 
 fn id(name: &str) -> NodeId {
     NodeId::new(name, 1_700_000_000_000)
@@ -220,7 +218,35 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
                     prefix: "a".to_owned(),
                     after: "ab".to_owned(),
                     most: Some(300),
+                    backups: false,
                 })),
+            },
+        ),
+        (
+            "ListKeys for backups",
+            Msg::ListKeys {
+                token,
+                kind: Kind(0),
+                from: 1 << 60,
+                to: Some(1 << 61),
+                selection: Some(Box::new(Selection::backups())),
+            },
+        ),
+        (
+            "Keys with backups",
+            Msg::Keys {
+                token,
+                page: Page {
+                    to: 1 << 61,
+                    keys: Vec::new(),
+                    count: Some(1),
+                    backups: Some(vec![ListedBackup {
+                        key: key("a"),
+                        gen_: Epoch(3),
+                        ver: 300,
+                        data: Blob::from(b"a backup"),
+                    }]),
+                },
             },
         ),
         (
@@ -231,6 +257,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
                     to: 1 << 61,
                     keys: vec![key("ac")],
                     count: Some(300),
+                    backups: None,
                 },
             },
         ),
@@ -242,6 +269,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
                     to: u64::MAX,
                     keys: vec![key("a"), key("b")],
                     count: None,
+                    backups: None,
                 },
             },
         ),
@@ -510,90 +538,4 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         ("a timer with a name", named),
     ];
     check_growing("backups", &samples);
-}
-
-#[test]
-fn what_a_call_asks_is_read_and_written_as_recorded() {
-    let node = NodeName::new("a@h");
-    let question = Question {
-        number: 7,
-        refuses: true,
-    };
-    let mut condemned = call::without_id(b"\x01");
-    condemned.payload = Blob::from(b"\xff\x03a@h\x00\x01");
-    let samples = [
-        ("a call", call::without_id(b"\x01")),
-        (
-            "a call with the id of its client",
-            call::of_encoded(RequestId(1 << 100), b"\x01"),
-        ),
-        ("delete", call::delete()),
-        ("the call of a timer", requests::timer(1_700_000_000_000, 0)),
-        ("say which version", requests::watch(&node)),
-        ("for whom do you wait", question.request()),
-        ("a call of which nodes died", condemned),
-        (
-            "a call with its time",
-            Request {
-                made_ms: 1_700_000_000_000,
-                ..call::without_id(b"\x01")
-            },
-        ),
-        ("list the timers", call::timers()),
-        (
-            "a call with the spans of its caller",
-            Request {
-                trace: Trace {
-                    caller: "request{id=7}".to_owned(),
-                    headers: vec![("traceparent".to_owned(), "00".to_owned())],
-                }
-                .encode(),
-                ..call::without_id(b"\x01")
-            },
-        ),
-    ];
-    for (name, request) in &samples[..5] {
-        assert!(call::Operation::read(request.call()).is_some(), "{name}");
-    }
-    assert_eq!(samples[6].1.condemned(), Some(("a@h", &b"\x00\x01"[..])));
-    assert_eq!(Question::read(&samples[5].1), Some(question));
-    check_growing("calls", &samples);
-}
-
-#[test]
-fn why_a_call_failed_is_read_and_written_as_recorded() {
-    let (names, text) = (vec![NodeName::new("a@h")], || "why".to_owned());
-    let crash = Crash {
-        kind: "player".to_owned(),
-        key: "a".to_owned(),
-        node: "a@h".to_owned(),
-        reason: text(),
-    };
-    let passing = CallFailure::Passing;
-    let samples = [
-        ("Crashed", CallFailure::Crashed(crash)),
-        ("Failed", CallFailure::Failed(text())),
-        ("Codec", CallFailure::Codec(text())),
-        ("Forgotten", CallFailure::Forgotten),
-        ("Unknown", passing(Passing::Unknown { timeout_ms: 5_000 })),
-        ("Lost", passing(Passing::Lost)),
-        ("Loop", passing(Passing::Loop)),
-        ("Alone", passing(Passing::Alone)),
-        ("Suspended", passing(Passing::Suspended(names.clone()))),
-        ("OtherCookie", passing(Passing::OtherCookie(names.clone()))),
-        ("PossibleLoss", passing(Passing::PossibleLoss(names))),
-        ("Leaving", passing(Passing::Leaving)),
-        ("Overloaded", passing(Passing::Overloaded)),
-        ("Full", passing(Passing::Full)),
-        ("NotHosted", passing(Passing::NotHosted)),
-    ];
-    check_growing("failures", &samples);
-    check_whole(&samples);
-    let passing = samples
-        .into_iter()
-        .filter_map(|(name, failure)| match failure {
-            CallFailure::Passing(passing) => Some((name, passing)),
-            _ => None,
-        });
-    check_whole(&passing.collect::<Vec<_>>());
 }

@@ -7,6 +7,7 @@ mod apart;
 mod casts;
 mod deleted;
 mod exactly_once;
+mod exports;
 mod healed;
 pub mod hints;
 mod lease;
@@ -75,6 +76,7 @@ pub struct Invariants {
     one_acker: one_acker::OneAcker,
     lease: lease::Lease,
     reads: reads_linearizable::ReadsLinearizable,
+    exports: exports::Exports,
     pub deleted: deleted::Deleted,
     pub casts: casts::Casts,
     pub timers: timers::Timers,
@@ -143,6 +145,20 @@ impl Invariants {
             ..op.clone()
         };
         let verdict = self.reads.answered(counted.op, &op, counted);
+        if !self.losses.may_show() {
+            self.judge(verdict);
+        }
+    }
+
+    /// An export of these keys begins.
+    pub fn export_begins(&mut self, token: u64, keys: impl Iterator<Item = usize>) {
+        self.exports
+            .begins(token, keys.map(|key| (key, self.reads.seen(key))).collect());
+    }
+
+    /// It ends. `counts` tells how many operations each exported backup of a key has.
+    pub fn export_ends(&mut self, token: u64, counts: impl Fn(usize) -> Vec<u64>) {
+        let verdict = self.exports.ends(token, counts);
         if !self.losses.may_show() {
             self.judge(verdict);
         }

@@ -2,7 +2,7 @@
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg, Page, Selection};
-use crate::protocol::types::{Key, Kind};
+use crate::protocol::types::{Epoch, Key, Kind};
 
 const TOKEN: u64 = 7;
 const END: u64 = u64::MAX;
@@ -28,7 +28,12 @@ fn question(to: u64, selection: &Selection) -> Msg {
 
 fn page(to: u64, names: &[&str], count: Option<u64>) -> Page {
     let keys = names.iter().map(|name| Key::new(Kind(1), *name)).collect();
-    Page { to, keys, count }
+    Page {
+        to,
+        keys,
+        count,
+        backups: None,
+    }
 }
 
 fn answer(to: u64, names: &[&str], count: Option<u64>) -> Msg {
@@ -107,10 +112,93 @@ fn the_node_that_lists_selects_for_a_member_of_the_release_before() {
         prefix: "a".to_owned(),
         after: "a1".to_owned(),
         most: Some(1),
+        backups: false,
     }));
     part.hear("b@h", answer(END, &["a4", "b1", "a1", "a2"], None));
     assert_eq!(
         part.hear("c@h", answer(END, &["a3"], Some(5))),
         listed(END, &["a2"], 7)
+    );
+}
+
+#[test]
+fn backups_are_listed_only_if_each_member_sends_them() {
+    let none = Msg::Keys {
+        token: TOKEN,
+        page: Page::of_backups(END, Vec::new()),
+    };
+    for (of_c, count) in [
+        (none.clone(), Some(1)),
+        (answer(END, &[], Some(0)), None),
+        (answer(END, &[], None), None),
+    ] {
+        let mut part = Fixture::of("a@h");
+        part.put("b@h", 1, 1, "1");
+        part.step(list(&Selection::backups()));
+        part.hear("b@h", none.clone());
+        let [Effect::Listed { page, .. }] = &part.hear("c@h", of_c)[..] else {
+            panic!("all have answered");
+        };
+        assert_eq!(page.backups.as_ref().map(Vec::len), count);
+    }
+}
+
+#[test]
+fn large_backups_shorten_their_range_but_never_to_nothing() {
+    let mut keys = ["a", "b", "c"].map(|name| Key::new(Kind(1), name));
+    keys.sort_by_key(Key::hash);
+    for (len, count, to) in [
+        (100, 3, END),
+        (400_000, 2, keys[2].hash()),
+        (4 << 20, 1, keys[1].hash()),
+    ] {
+        let data = vec![1; len];
+        let all = keys
+            .iter()
+            .rev()
+            .map(|key| (key.clone(), Epoch(1), 1, &data[..]));
+        let page = Page::of_backups(END, all.collect());
+        let listed: Vec<Key> = page
+            .backups
+            .into_iter()
+            .flatten()
+            .map(|it| it.key)
+            .collect();
+        assert_eq!((&listed[..], page.to), (&keys[..count], to));
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_home_lists_nothing_before_its_barrier() {
+    use crate::protocol::defect::{Defect, Planted};
+    for (planted, answers) in [(Planted::NONE, 0), (Defect::ListBeforeBarrier.into(), 1)] {
+        let mut part = Fixture::of("a@h");
+        part.engine.plant(planted);
+        part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        assert_eq!(
+            part.hear("b@h", question(END, &Selection::backups())).len(),
+            answers
+        );
+    }
+}
+
+#[test]
+fn a_member_whose_backups_are_long_under_way_is_asked_again_ever_more_rarely() {
+    let mut part = Fixture::of("a@h");
+    part.step(list(&Selection::backups()));
+    let is_question = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Send {
+                msg: Msg::ListKeys { .. },
+                ..
+            }
+        )
+    };
+    let asks = |_: &u64| part.step(Input::Tick).iter().any(is_question);
+    assert_eq!(
+        (1..90).filter(asks).collect::<Vec<_>>(),
+        [5, 10, 20, 40, 80]
     );
 }

@@ -1,0 +1,12 @@
+//! `export` and `import`. The shell carries them out itself, since it has the file: it asks its node for some servers at a time, or
+//! gives it some. The file is read and written on other threads, so that a slow one delays no signal.
+
+mod export;
+mod files;
+mod import;
+mod json;
+mod line;
+mod orders;
+
+pub(crate) use export::export;
+pub(crate) use import::import;

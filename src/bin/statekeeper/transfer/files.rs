@@ -1,0 +1,21 @@
+//! The files of `export` and `import`: how they are named, and where the work on them runs.
+
+use std::path::PathBuf;
+
+/// The name that stands for standard output, or standard input.
+pub(super) const STANDARD: &str = "-";
+
+/// The path that a user means. No shell of the system has seen the name, so `~` is still in it.
+pub(super) fn path(name: &str) -> PathBuf {
+    let path = PathBuf::from(name);
+    match (path.strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => path,
+    }
+}
+
+/// Runs work that may block on another thread.
+pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|ended| std::panic::resume_unwind(ended.into_panic()))
+}

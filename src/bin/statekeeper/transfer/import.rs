@@ -1,0 +1,213 @@
+//! `import`: gives the servers of a file to the cluster. A bad line does not keep the others out. Servers that exist are left alone, so an
+//! import that broke off is simply made again.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::PathBuf;
+
+use statekeeper::door::Answer;
+use statekeeper::transfer::{CONTENT_BYTES_MAX, Imported, Order, Reply, SERVERS_MAX, Saved};
+
+use super::files::{STANDARD, aside, path};
+use super::line;
+use super::orders::{Orders, unexpected};
+use crate::place::Place;
+use crate::render;
+
+/// Standard input, as a file.
+const INPUT: &str = "/dev/stdin";
+
+/// An order ends with the server that brings it to so many bytes.
+const ORDER_BYTES: usize = 1 << 20;
+
+/// The longest line. JSON takes up to six bytes for one, in a text of control characters.
+const LINE_BYTES_MAX: u64 = 8 * CONTENT_BYTES_MAX as u64;
+
+/// How many bad lines are named.
+const NAMED_MAX: usize = 3;
+
+/// The number of a line, from 1.
+type Number = u64;
+
+/// A line as a server, or with the reason why it is none.
+type Line = (Number, Result<Saved, String>);
+
+/// What became of the lines so far.
+#[derive(Default)]
+struct Tally {
+    new: u64,
+    existed: u64,
+    refused: u64,
+    /// The first lines that were refused, each with the reason.
+    named: Vec<(Number, String)>,
+}
+
+/// The lines of a file.
+struct Lines {
+    file: BufReader<File>,
+    last: Number,
+}
+
+/// Carries the command out. `is_input_free`: the shell takes no commands from standard input.
+pub(crate) async fn import(
+    place: &Place,
+    file: &str,
+    replaces: bool,
+    is_input_free: bool,
+) -> Answer {
+    let path = match file {
+        STANDARD | INPUT if is_input_free => INPUT.into(),
+        STANDARD | INPUT => {
+            return Err(render::error(
+                &"nothing was imported: standard input has the commands of this shell; use --eval 'import -'",
+            ));
+        }
+        name => path(name),
+    };
+    let lines = aside(|| Lines::open(path)).await;
+    let lines = lines.map_err(|error| {
+        render::error(&format!(
+            "nothing was imported, {file} cannot be read: {error}"
+        ))
+    })?;
+    let mut tally = Tally::default();
+    let ended = take_all(Orders::new(place), lines, replaces, &mut tally).await;
+    let done = tally.done(replaces);
+    match ended {
+        Ok(()) if tally.refused == 0 => Ok(vec![done]),
+        Ok(()) => Err(render::error(&format!("{done}; {}", tally.not_done()))),
+        Err(reason) => Err(render::error(&format!(
+            "the import has broken off: {reason}; so far {done}, and some more may have arrived; mend that, and the same command does the rest"
+        ))),
+    }
+}
+
+async fn take_all(
+    mut orders: Orders<'_>,
+    mut lines: Lines,
+    replaces: bool,
+    tally: &mut Tally,
+) -> Result<(), String> {
+    loop {
+        let read;
+        (read, lines) = aside(move || (lines.next_ones(), lines)).await;
+        let read = read?;
+        if read.is_empty() {
+            return Ok(());
+        }
+        let mut open = Vec::new();
+        for (number, server) in read {
+            match server {
+                Ok(server) => open.push((number, server)),
+                Err(reason) => tally.refuse(number, reason),
+            }
+        }
+        while !open.is_empty() {
+            let before = open.len();
+            let later = give(&orders, &mut open, replaces, tally).await?;
+            if open.len() < before {
+                orders.went_on();
+            }
+            if let Some(reason) = later {
+                orders.pause(reason).await?;
+            }
+        }
+    }
+}
+
+/// Gives servers to the node. Those that need another try stay in `open`, and the reason for one of them is returned.
+async fn give(
+    orders: &Orders<'_>,
+    open: &mut Vec<(Number, Saved)>,
+    replaces: bool,
+    tally: &mut Tally,
+) -> Result<Option<String>, String> {
+    let servers = open.iter().map(|(_, server)| server.clone()).collect();
+    let outcomes = match orders.give(&Order::Import { servers, replaces }).await? {
+        Reply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
+        Reply::Later(reason) => return Ok(Some(reason)),
+        Reply::Imported(_) | Reply::Exported { .. } => return Err(unexpected()),
+    };
+    let mut later = None;
+    for ((number, server), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
+        match outcome {
+            Imported::New => tally.new += 1,
+            Imported::Existed => tally.existed += 1,
+            Imported::Refused(reason) => tally.refuse(number, reason),
+            Imported::Later(reason) => {
+                open.push((number, server));
+                later = Some(reason);
+            }
+        }
+    }
+    Ok(later)
+}
+
+impl Lines {
+    fn open(path: PathBuf) -> io::Result<Self> {
+        let mut file = BufReader::new(File::open(path)?);
+        // A folder can be opened, but not read.
+        file.fill_buf()?;
+        Ok(Self { file, last: 0 })
+    }
+
+    /// The lines for one order. Empty at the end of the file.
+    fn next_ones(&mut self) -> Result<Vec<Line>, String> {
+        let (mut read, mut bytes, mut text) = (Vec::new(), 0, Vec::new());
+        while read.len() < SERVERS_MAX && bytes < ORDER_BYTES {
+            text.clear();
+            self.last += 1;
+            match (&mut self.file)
+                .take(LINE_BYTES_MAX)
+                .read_until(b'\n', &mut text)
+            {
+                Ok(0) => break,
+                Ok(len) if (len as u64) < LINE_BYTES_MAX => {}
+                Ok(_) => {
+                    return Err(format!(
+                        "line {} is longer than any server; remove it",
+                        self.last
+                    ));
+                }
+                Err(error) => return Err(format!("line {} cannot be read: {error}", self.last)),
+            }
+            if let Some(server) = line::read(&text).transpose() {
+                bytes += server.as_ref().map_or(0, |it| it.content.weight());
+                read.push((self.last, server));
+            }
+        }
+        Ok(read)
+    }
+}
+
+impl Tally {
+    fn refuse(&mut self, line: Number, reason: String) {
+        self.refused += 1;
+        self.named.push((line, reason));
+        self.named.sort_unstable();
+        self.named.truncate(NAMED_MAX);
+    }
+
+    fn done(&self, replaces: bool) -> String {
+        let (new, existed) = (render::servers(self.new), self.existed);
+        match (existed, replaces) {
+            (0, _) => format!("imported {new}"),
+            (_, true) => format!("imported {new}, and replaced {existed}"),
+            (_, false) => format!(
+                "imported {new}, and left alone {existed} that existed (--replace overwrites them)"
+            ),
+        }
+    }
+
+    fn not_done(&self) -> String {
+        let named = self
+            .named
+            .iter()
+            .map(|(line, reason)| format!("line {line}: {reason}"));
+        let named = named.collect::<Vec<_>>().join("; ");
+        match self.refused - self.named.len() as u64 {
+            0 => format!("refused {named}"),
+            more => format!("refused {named}; and {more} more"),
+        }
+    }
+}

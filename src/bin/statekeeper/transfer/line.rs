@@ -1,0 +1,246 @@
+//! One server as one line of JSON. Users keep such files, so every later release reads each line that this one writes.
+
+use std::collections::BTreeSet;
+
+use rmpv::Value;
+use serde::{Deserialize, Serialize};
+use statekeeper::Version;
+use statekeeper::transfer::{CONTENT_BYTES_MAX, Content, Saved, SavedTimer};
+
+use super::json;
+
+/// Windows begins some files with this.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// No name is longer: that of a type, or of a server.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// The most characters of a reason, since it may quote the line.
+const REASON_MAX: usize = 200;
+
+/// An unknown field is an error: it may be misspelt, or have something that a later release must not lose.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line {
+    #[serde(rename = "type")]
+    server: String,
+    key: String,
+    #[serde(default)]
+    version: Version,
+    #[serde(default)]
+    timers: Vec<Timer>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    state_version: u32,
+    state: Value,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with name, due_ms and call"
+)]
+struct Timer {
+    #[serde(default)]
+    name: String,
+    due_ms: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    every_ms: u64,
+    call: Value,
+}
+
+/// Appends the line of a server, with its end.
+pub(super) fn write(saved: Saved, to: &mut Vec<u8>) -> Result<(), String> {
+    let Saved {
+        server,
+        key,
+        version,
+        content,
+    } = saved;
+    let value = |bytes: &[u8]| {
+        json::of_packed(bytes)
+            .map_err(|reason| format!("{server} '{key}' cannot be read: {reason}"))
+    };
+    let timer = |SavedTimer {
+                     name,
+                     due_ms,
+                     every_ms,
+                     call,
+                 }| {
+        Ok(Timer {
+            name,
+            due_ms,
+            every_ms,
+            call: value(&call)?,
+        })
+    };
+    let line = Line {
+        timers: content
+            .timers
+            .into_iter()
+            .map(timer)
+            .collect::<Result<_, String>>()?,
+        state_version: content.state_version,
+        state: value(&content.state)?,
+        server,
+        key,
+        version,
+    };
+    serde_json::to_writer(&mut *to, &line).map_err(|error| error.to_string())?;
+    to.push(b'\n');
+    Ok(())
+}
+
+/// Reads a line. None if it is empty.
+pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
+    let text = text
+        .strip_prefix(BYTE_ORDER_MARK)
+        .unwrap_or(text)
+        .trim_ascii();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    if text.contains(&0) || str::from_utf8(text).is_err() {
+        return Err("it is no text in UTF-8; unpack the file, or save it as UTF-8".to_owned());
+    }
+    if !text.starts_with(b"{") {
+        return Err(
+            r#"expected one object of JSON in each line: {"type": …, "key": …, "state": …}"#
+                .to_owned(),
+        );
+    }
+    let Line {
+        server,
+        key,
+        version,
+        timers,
+        state_version,
+        state,
+    } = serde_json::from_slice(text).map_err(reason)?;
+    if timers
+        .iter()
+        .map(|it| &it.name)
+        .collect::<BTreeSet<_>>()
+        .len()
+        < timers.len()
+    {
+        return Err("two timers have one name, or none; give each its own".to_owned());
+    }
+    let timer = |Timer {
+                     name,
+                     due_ms,
+                     every_ms,
+                     call,
+                 }| {
+        Ok(SavedTimer {
+            name,
+            due_ms,
+            every_ms,
+            call: json::packed(call)?.into(),
+        })
+    };
+    let content = Content {
+        state_version,
+        state: json::packed(state)?.into(),
+        timers: timers
+            .into_iter()
+            .map(timer)
+            .collect::<Result<_, String>>()?,
+    };
+    // The node would not get a longer order, and so could not refuse the one line.
+    if content.weight() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
+        return Err("its name, its state or its timers are longer than any server's".to_owned());
+    }
+    Ok(Some(Saved {
+        server,
+        key,
+        version,
+        content,
+    }))
+}
+
+/// The error without its line, which is always the first.
+fn reason(error: serde_json::Error) -> String {
+    let text = error.to_string();
+    let what = text
+        .rsplit_once(" at line ")
+        .map_or(&*text, |(what, _)| what);
+    let what: String = what.chars().take(REASON_MAX).collect();
+    format!("{what}, at column {}", error.column())
+}
+
+fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
+    *number == N::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn each_recorded_export_is_read_and_written_alike() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/exports");
+        let files = fs::read_dir(folder)
+            .expect("a folder")
+            .map(|file| file.expect("a file").path());
+        let texts: Vec<String> = files
+            .map(|file| fs::read_to_string(file).expect("a text"))
+            .collect();
+        assert!(!texts.is_empty());
+        for text in texts {
+            let mut again = Vec::new();
+            for line in text.lines() {
+                let saved = read(line.as_bytes())
+                    .expect("it is read")
+                    .expect("a server");
+                write(saved, &mut again).expect("it is written");
+            }
+            assert_eq!(String::from_utf8_lossy(&again), text);
+        }
+    }
+
+    #[test]
+    fn a_line_needs_only_type_key_and_state_and_may_come_from_windows() {
+        let line = read(b"\xef\xbb\xbf{\"state\": 5, \"key\": \"ann\", \"type\": \"player\"}\r\n");
+        let Saved {
+            server,
+            key,
+            content,
+            ..
+        } = line.expect("it is read").expect("a server");
+        assert_eq!(
+            (&*server, &*key, &*content.state),
+            ("player", "ann", &[5][..])
+        );
+        assert_eq!(read(b" \r\n"), Ok(None));
+    }
+
+    #[test]
+    fn a_bad_line_says_what_is_wrong() {
+        for (line, words) in [
+            (
+                r#"{"type":"player","key":"ann"}"#,
+                "missing field `state`, at column 29",
+            ),
+            (
+                r#"{"type":"player","key":"ann","timer":[],"state":5}"#,
+                "unknown field `timer`",
+            ),
+            (
+                r#"{"type":"player","key":"ann","state":{"points":"#,
+                "EOF while parsing",
+            ),
+            (
+                r#"{"type":"a","key":"b","timers":[{"due_ms":1,"call":1},{"due_ms":2,"call":1}],"state":5}"#,
+                "two timers",
+            ),
+            ("5", "expected one object of JSON in each line"),
+            ("{\0\"\0", "save it as UTF-8"),
+        ] {
+            let reason = read(line.as_bytes()).expect_err("it is bad");
+            assert!(reason.contains(words), "{reason}");
+        }
+    }
+}

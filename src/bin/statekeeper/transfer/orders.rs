@@ -1,0 +1,74 @@
+//! Gives a node the orders of one export or import, and waits while its cluster cannot answer.
+
+use std::time::Duration;
+
+use statekeeper::door::Question;
+use statekeeper::transfer::{self, Order, Reply};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::place::Place;
+
+/// How long a cluster may refuse the first order, and a later one. Work that has begun outlasts the loss of a node.
+const FIRST_MAX: Duration = Duration::from_secs(5);
+const LATER_MAX: Duration = Duration::from_secs(60);
+/// How long a node may take to answer one order.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The way to the node.
+pub(super) struct Orders<'a> {
+    place: &'a Place,
+    patience: Duration,
+    /// Since when the cluster has refused.
+    refused: Option<Instant>,
+}
+
+impl<'a> Orders<'a> {
+    pub(super) fn new(place: &'a Place) -> Self {
+        Self {
+            place,
+            patience: FIRST_MAX,
+            refused: None,
+        }
+    }
+
+    /// Gives one order. An error is the reason, for the user.
+    pub(super) async fn give(&self, order: &Order) -> Result<Reply, String> {
+        let line = format!("{} {}", transfer::ORDER, transfer::word(order));
+        let answer = timeout(
+            SILENCE_MAX,
+            self.place.ask(Question::Run {
+                line,
+                person: false,
+            }),
+        )
+        .await;
+        let answer = answer.map_err(|_| {
+            format!(
+                "{} is stopped, or hangs; take another node",
+                self.place.name()
+            )
+        })?;
+        let lines = answer.map_err(|error| error.trim_start_matches("error: ").to_owned())?;
+        transfer::of_word(lines.first().map_or("", String::as_str))
+    }
+
+    /// Notes that an order was carried out.
+    pub(super) fn went_on(&mut self) {
+        (self.patience, self.refused) = (LATER_MAX, None);
+    }
+
+    /// Waits for the next try, or gives the reason back if the cluster has refused for too long.
+    pub(super) async fn pause(&mut self, reason: String) -> Result<(), String> {
+        if self.refused.get_or_insert_with(Instant::now).elapsed() > self.patience {
+            return Err(reason);
+        }
+        sleep(PAUSE).await;
+        Ok(())
+    }
+}
+
+/// The reason for a reply that does not fit its order.
+pub(super) fn unexpected() -> String {
+    "the node has answered something else; run the same release on both sides".to_owned()
+}

@@ -1,0 +1,150 @@
+//! The node's side of `export` and `import`: see `transfer.rs`.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+
+use crate::actors::client::part_of;
+use crate::actors::messages::ToPart;
+use crate::call;
+use crate::error::CallError;
+use crate::protocol::PARTS;
+use crate::protocol::engine::{ListedBackup, Selection};
+use crate::protocol::types::{Key, KeyRef, Kind};
+use crate::transfer::{
+    self, CONTENT_BYTES_MAX, Content, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
+};
+
+use super::Node;
+
+impl Node {
+    /// Carries out an order. An error says why no try will succeed.
+    pub(super) async fn transfer(&self, order: Order) -> Result<Reply, String> {
+        match order {
+            Order::Export { from } => self.export(from).await,
+            Order::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
+                "got {} servers at once; expected at most {SERVERS_MAX}",
+                servers.len()
+            )),
+            Order::Import { servers, replaces } => {
+                let imports = servers.iter().map(|server| self.import(server, replaces));
+                Ok(Reply::Imported(join_all(imports).await))
+            }
+        }
+    }
+
+    async fn export(&self, cursor: Option<Cursor>) -> Result<Reply, String> {
+        let (part, from) = cursor.map_or((0, 0), |it| (it.part as usize, it.from));
+        if part >= PARTS || from == u64::MAX {
+            return Err("this export has ended already".to_owned());
+        }
+        let page = match self
+            .shared
+            .keys(part, Kind(0), from, Selection::backups())
+            .await
+        {
+            Ok(page) => page,
+            Err(error) => return Ok(Reply::Later(error.to_string())),
+        };
+        let view = self.view();
+        let cluster = view.cluster.0;
+        if cursor.is_some_and(|it| it.cluster != cluster) {
+            return Err(format!(
+                "{} is in another cluster now; export again",
+                self.name()
+            ));
+        }
+        let backups = page
+            .backups
+            .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
+        let types = view
+            .hosts
+            .keys()
+            .map(|name| (Kind::of(name), name.as_str()))
+            .collect();
+        let servers = backups.iter().map(|backup| saved(backup, &types));
+        let (part, from) = match page.to {
+            u64::MAX => (part + 1, 0),
+            to => (part, to),
+        };
+        let next = (part < PARTS).then_some(Cursor {
+            cluster,
+            part: part as u32,
+            from,
+        });
+        Ok(Reply::Exported {
+            servers: servers.collect::<Result<_, _>>()?,
+            next,
+        })
+    }
+
+    async fn import(&self, saved: &Saved, replaces: bool) -> Imported {
+        if let Err(reason) = Key::check(&saved.key) {
+            return Imported::Refused(CallError::Key(reason).to_string());
+        }
+        if saved.content.weight() > CONTENT_BYTES_MAX {
+            return Imported::Refused(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
+        }
+        let key = KeyRef::new(kind_of(&saved.server), &saved.key);
+        match self
+            .ask(
+                key,
+                call::import(replaces, &transfer::written(&saved.content)),
+            )
+            .await
+        {
+            Ok(existed) => {
+                // The import has woken it, and a million awake servers would fill this node.
+                self.shared.parts[part_of(key)]
+                    .inbox
+                    .push(ToPart::Rest(key.to_key()));
+                if existed {
+                    Imported::Existed
+                } else {
+                    Imported::New
+                }
+            }
+            Err(CallError::NotHosted) => {
+                let hosted = self.view().hosts.into_keys().collect::<Vec<_>>().join(", ");
+                Imported::Refused(format!(
+                    "no node hosts the type '{}', only: {hosted}",
+                    saved.server
+                ))
+            }
+            Err(error @ CallError::Full) => Imported::Refused(error.to_string()),
+            Err(error) if error.is_temporary() => Imported::Later(error.to_string()),
+            Err(error) => Imported::Refused(error.to_string()),
+        }
+    }
+}
+
+fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, String> {
+    let ListedBackup {
+        key,
+        gen_,
+        ver,
+        data,
+    } = backup;
+    let server = match types.get(&key.kind()) {
+        Some(name) => (*name).to_owned(),
+        None => format!("#{:08x}", key.kind().0),
+    };
+    let content = Content::of_backup(data)
+        .map_err(|reason| format!("the backup of {server} '{}' cannot be read: {reason}; export on a node of the latest release", key.name()))?;
+    Ok(Saved {
+        server,
+        key: key.name().to_owned(),
+        version: call::Version {
+            generation: gen_.0,
+            number: *ver,
+        },
+        content,
+    })
+}
+
+/// The kind of a type by its name, or by what [`saved`] has put in its place.
+fn kind_of(server: &str) -> Kind {
+    let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
+    let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());
+    hash.map_or_else(|| Kind::of(server), Kind)
+}

@@ -1,0 +1,59 @@
+//! An operator who exports. In some runs, he asks any node for the backups of a part from time to time, whatever goes on in the cluster.
+
+use statekeeper::protocol::PARTS;
+use statekeeper::protocol::engine::{Page, Selection};
+use statekeeper::protocol::part::Input;
+use statekeeper::protocol::types::Kind;
+
+use super::calls::{key, part_of};
+use super::cluster::{Cluster, Event};
+use super::server::log_in;
+
+/// The time between two questions.
+const EVERY_MS: u64 = 150;
+
+impl Cluster {
+    /// Asks for one range, which has all keys of its part.
+    pub(super) fn export(&mut self) {
+        if self.clients.stopped {
+            return;
+        }
+        self.after(EVERY_MS, Event::Export);
+        let running: Vec<u64> = self.processes.keys().copied().collect();
+        let Some(process) = self.naps.pick(&running) else {
+            return;
+        };
+        let (token, part) = (
+            self.clients.token(),
+            self.naps.between(0, PARTS as u64) as usize,
+        );
+        self.books.export_begins(
+            token,
+            (0..self.plan.keys).filter(|at| part_of(&key(*at)) == part),
+        );
+        let selection = Box::new(Selection::backups());
+        self.part(
+            process,
+            part,
+            Input::List {
+                token,
+                kind: Kind(0),
+                from: 0,
+                selection,
+            },
+        );
+    }
+
+    /// Judges a page, if it has backups.
+    pub(super) fn exported(&mut self, token: u64, page: &Page) {
+        let Some(backups) = &page.backups else {
+            return;
+        };
+        self.count("exports");
+        let counts = |at| {
+            let copies = backups.iter().filter(|it| it.key == key(at));
+            copies.map(|it| log_in(&it.data).len() as u64).collect()
+        };
+        self.books.export_ends(token, counts);
+    }
+}
