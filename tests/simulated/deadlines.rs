@@ -1,12 +1,16 @@
 //! A call can overtake a timer that is due. A handler that asks keeps its deadline all the same.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{Sim, Simulation};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
-use super::{HOUR, MINUTE, Res, fails_with, seeds};
+use super::{HOUR, MINUTE, Res, fails_with};
+
+/// Only a fault lets the visit overtake the timer. Both tests take the same seeds, so the second shows that the first has such a run.
+const SEEDS: Range<u64> = 0..100;
 
 /// Ends an hour after its last visit.
 struct Session {
@@ -76,7 +80,7 @@ async fn visit_just_too_late(sim: Sim) -> Res {
 #[test]
 fn a_handler_that_asks_prolongs_no_session_that_has_expired() {
     let sessions = Simulation::new().register(|| Session { asks: true });
-    sessions.run(seeds(), visit_just_too_late);
+    sessions.run(SEEDS, visit_just_too_late);
 }
 
 #[test]
@@ -87,5 +91,5 @@ fn one_that_does_not_ask_is_found_and_the_story_tells_of_its_timer() {
         "session 'ann' sets its timer 'end' for 3:00:",
         "session 'ann' ends its timer 'end'",
     ];
-    fails_with(&words, || sessions.run(0..100, visit_just_too_late));
+    fails_with(&words, || sessions.run(SEEDS, visit_just_too_late));
 }
