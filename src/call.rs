@@ -253,6 +253,16 @@ impl Question {
         request_of(payload.into(), false)
     }
 
+    /// Whether this request is the call that the question is about.
+    pub(crate) fn is_about(self, request: &Request) -> bool {
+        of_handler(request).is_some_and(|call| call.number == self.number)
+    }
+
+    /// The outcome of a call that a question has refused.
+    pub(crate) fn refusal() -> Blob {
+        failed(&CallFailure::Passing(Passing::Loop))
+    }
+
     /// The question that a request asks.
     pub(crate) fn read(request: &Request) -> Option<Self> {
         let [WHOM, refuses, number @ ..] = request.call() else {

@@ -21,7 +21,7 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, CallFailure, Passing, Question};
+use crate::call::{self, Question};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
 use crate::protocol::engine::{Answer, Ran, Request};
@@ -240,7 +240,7 @@ impl<G: GenServer> ServerSlot<G> {
     }
 
     /// Answers a question about a call. First refuses the call, if the question wants that.
-    fn answer_question(&self, request: Request, Question { number, refuses }: Question) {
+    fn answer_question(&self, request: Request, question: Question) {
         let answer = |request, reply| {
             let server = Arc::clone(&self.instance);
             self.part.inbox.put(ToPart::AnsweredEarly {
@@ -249,10 +249,10 @@ impl<G: GenServer> ServerSlot<G> {
                 reply,
             });
         };
-        let is_it = |call: &Request| call::of_handler(call).is_some_and(|it| it.number == number);
-        if refuses {
-            let refusal = call::failed(&CallFailure::Passing(Passing::Loop));
-            self.turns.withdraw(is_it, |call| answer(call, refusal));
+        let is_it = |call: &Request| question.is_about(call);
+        if question.refuses {
+            self.turns
+                .withdraw(is_it, |call| answer(call, Question::refusal()));
         }
         let is_queued = self.turns.has(is_it);
         let open = self.part.this_node.open_calls.of(&self.instance.key);

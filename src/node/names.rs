@@ -137,10 +137,7 @@ impl Names {
                     return Ok(None);
                 }
                 let page = shared.keys(part, kind, from, selection).await?;
-                let next = match page.to {
-                    u64::MAX => (part + 1, 0),
-                    to => (part, to),
-                };
+                let next = next_range(part, page.to);
                 Ok(Some((page, next)))
             }
         });
@@ -153,6 +150,14 @@ impl fmt::Debug for Names {
         f.debug_struct("Names")
             .field("prefix", &self.prefix)
             .finish_non_exhaustive()
+    }
+}
+
+/// The part and the lowest hash of the range that follows the one that ends before `to`. After the last range, the part is [`PARTS`].
+pub(super) fn next_range(part: usize, to: u64) -> (usize, u64) {
+    match to {
+        u64::MAX => (part + 1, 0),
+        to => (part, to),
     }
 }
 

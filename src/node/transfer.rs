@@ -16,6 +16,7 @@ use crate::transfer::{
 };
 
 use super::Node;
+use super::names::next_range;
 
 impl Node {
     /// Carries out an order. An error says why no try will succeed.
@@ -63,10 +64,7 @@ impl Node {
             .map(|name| (Kind::of(name), name.as_str()))
             .collect();
         let servers = backups.iter().map(|backup| saved(backup, &types));
-        let (part, from) = match page.to {
-            u64::MAX => (part + 1, 0),
-            to => (part, to),
-        };
+        let (part, from) = next_range(part, page.to);
         let next = (part < PARTS).then_some(Cursor {
             cluster,
             part: part as u32,

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use crate::actors::instance::Instance;
 use crate::actors::part::ThisNode;
 use crate::actors::server::{AwakeServer, Hosting, Served};
-use crate::call::{self, CallFailure, Calls, Passing, Question};
+use crate::call::{self, Calls, Question};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
@@ -223,15 +223,11 @@ impl Servers {
             .find_map(|(at, it)| Some((at, Question::read(it)?)))
         {
             let request = queue.remove(at);
-            let is_it =
-                |it: &Request| call::of_handler(it).is_some_and(|it| it.number == question.number);
+            let is_it = |it: &Request| question.is_about(it);
             if question.refuses
                 && let Some(at) = queue.iter().position(is_it)
             {
-                answer(
-                    queue.remove(at),
-                    call::failed(&CallFailure::Passing(Passing::Loop)),
-                );
+                answer(queue.remove(at), Question::refusal());
             }
             let whom = (queue.iter().any(is_it), way.open_calls.of(&place.1));
             answer(request, call::answered(&whom).unwrap_or_default());
