@@ -209,7 +209,7 @@ impl<G: GenServer> Context<G> {
         self.calls.as_ref().expect("the handler runs")
     }
 
-    /// What the handler has done to the timers.
+    /// Takes the changes that the handler has made to the timers.
     pub(crate) fn take_timers(&self) -> Vec<TimerChange> {
         std::mem::take(&mut *lock(&self.timers))
     }

@@ -75,7 +75,7 @@ pub struct Cursor {
     pub(crate) from: u64,
 }
 
-/// What became of one server of an import.
+/// The outcome of an import for one server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Imported {
     /// There was no such server. Now there is.

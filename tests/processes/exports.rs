@@ -24,7 +24,7 @@ use crate::support::{PATIENCE, wait_until};
 
 type Res = Result<(), BoxError>;
 
-/// What the first release with `export` wrote for a [`Safe`].
+/// The line of a [`Safe`] in the first format of `export`.
 const RECORDED: &str = include_str!("../exports/1.jsonl");
 
 /// Runs a command in the folder of the sandbox. Returns its output, or its error.

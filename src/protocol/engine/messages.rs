@@ -287,7 +287,7 @@ pub enum Msg {
         /// The range ends before this hash at the latest.
         #[serde(default, skip_serializing_if = "is_default")]
         to: Option<u64>,
-        /// Which of the keys. A node of 0.2.2 wants all.
+        /// The keys that the sender wants. A node of 0.2.2 sends no selection, and wants all.
         #[serde(default, skip_serializing_if = "is_default")]
         selection: Option<Box<Selection>>,
     },
@@ -426,7 +426,7 @@ pub enum Input {
         kind: Kind,
         /// The lowest hash.
         from: u64,
-        /// Which of the keys.
+        /// The keys that the client wants.
         selection: Box<Selection>,
     },
     /// A client gave up: forget its request if that has not started.

@@ -68,7 +68,7 @@ pub(super) fn due(
     });
     due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
     let due = due.into_iter().map(|key| Due {
-        // Each member that was lost since then may have died with its call.
+        // Each member that was lost since the timer could ring may have died with its call.
         dead: suspects.lost_since(rings_since(slots, &key, now)),
         key,
     });

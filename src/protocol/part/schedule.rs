@@ -45,7 +45,7 @@ pub enum TimerChange {
     Cancel(SmolStr),
 }
 
-/// What became of the call of the first timer.
+/// The outcome of the first timer's call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Rung {
     /// No handler got it, since this release cannot read the call or the state. The timer stays for one that can.
@@ -128,7 +128,7 @@ impl Schedule {
                 .skip(1)
                 .any(|it| (&it.name, it.due) == (&first.name, first.due))
         {
-            // A loss of this very millisecond was before.
+            // The timer must not be blamed for a loss that was noticed in this same millisecond.
             first.first_since = now.saturating_add(1);
         }
         Ok(next)

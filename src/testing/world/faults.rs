@@ -29,7 +29,7 @@ pub(super) enum Moment {
     Handled,
 }
 
-/// What goes wrong.
+/// The kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The answer or the cast is lost.

@@ -23,14 +23,14 @@ use super::port::{PATIENCE_MS, Place, Port};
 /// The most requests that wait in a part.
 const WAITING_MAX: usize = 10_000;
 
-/// What the rest of the world must know of a node.
+/// An event of a node that the driver must handle.
 pub(super) enum News {
     Effect(Effect),
-    /// Its process has ended, with its servers and its clients.
+    /// The node's process has ended, with its servers and its clients.
     Ended,
-    /// It has started again.
+    /// The node has started again.
     Returned,
-    /// It has a new view.
+    /// The node has installed a new view.
     Installed,
 }
 

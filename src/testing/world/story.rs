@@ -218,7 +218,7 @@ impl Story {
         let (caller, server) = (self.caller(to), self.name(key));
         match outcome {
             Ok(outcome) => self.tell(format!("{server} answers {caller}: {}", shown(outcome))),
-            // That is often so for the test, which retries. Marked, these lines would fill a short story.
+            // The test often gets no answer, and retries. If those lines were marked, they would fill a short story.
             Err(error) => self.add(
                 to.is_some(),
                 format!("{caller} gets no answer from {server}: {error:?}"),

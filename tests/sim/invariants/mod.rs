@@ -156,7 +156,7 @@ impl Invariants {
             .begins(token, keys.map(|key| (key, self.reads.seen(key))).collect());
     }
 
-    /// It ends. `counts` tells how many operations each exported backup of a key has.
+    /// An export ends. `counts` tells how many operations each exported backup of a key has.
     pub fn export_ends(&mut self, token: u64, counts: impl Fn(usize) -> Vec<u64>) {
         let verdict = self.exports.ends(token, counts);
         if !self.losses.may_show() {
