@@ -28,7 +28,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::{Cast, requests};
-use crate::protocol::types::{Key, KeyRef, RequestId};
+use crate::protocol::types::{Epoch, Key, KeyRef, RequestId};
 use crate::sync::lock;
 
 pub use id::CallId;
@@ -320,6 +320,27 @@ pub(crate) trait Calls: Send + Sync {
     /// # Errors
     /// The node has stopped.
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError>;
+
+    /// Checks that all disks can take an answer, before its call is made. Returns the epoch of that moment. A simulation has no disks
+    /// that could lag.
+    ///
+    /// # Errors
+    /// The call must not be made.
+    fn begin_sure(&self) -> Result<Epoch, CallError> {
+        Ok(Epoch(0))
+    }
+
+    /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
+    ///
+    /// # Errors
+    /// Nobody knows whether the answer would survive a power cut.
+    fn on_disk(
+        &self,
+        _since: Epoch,
+        _patience: Option<Duration>,
+    ) -> BoxFuture<'static, Result<(), CallError>> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Whether the node has begun to leave, or has left. No retry helps then.
     fn is_leaving(&self) -> bool {

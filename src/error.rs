@@ -152,6 +152,26 @@ pub(crate) fn waits_for(names: &[NodeName]) -> String {
     unlinked::waits_for(names.iter().map(NodeName::as_str))
 }
 
+/// Why the disks of a cluster are not as they should be.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DiskError {
+    /// These members have no [disk](crate::NodeBuilder::disk). Nothing was done.
+    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the program, without --no-disk, or --cluster with --keep)", names(.0))]
+    NoDisk(Vec<NodeName>),
+    /// The disks of these members take nothing. Nothing was done.
+    #[error("the disk takes nothing on {}; see the log there, and make room or stop that node first", names(.0))]
+    GivenUp(Vec<NodeName>),
+    /// The nodes have stopped, and this one could not write its last changes.
+    #[error(
+        "this node has stopped, and its disk lacks the last changes; the other disks have them, unless their logs say the same"
+    )]
+    NotWritten,
+    /// The next node should not be stopped yet, for this reason.
+    #[error("not safe yet: {0}; do not stop the next node, and ask again")]
+    NotSafe(String),
+}
+
 /// Why a shell cannot attach to a running node, or has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {

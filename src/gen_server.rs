@@ -88,6 +88,13 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// succeed after the upgrade of that node. So after a release with a raised version there is no way back.
     const VERSION: u32 = 0;
 
+    /// Whether nodes with a [disk](crate::NodeBuilder::disk) write the servers of this type there. Say no if [`init`](Self::init) reads
+    /// a database: after a power cut, the disk may have an older state than the database, and would bring that back.
+    const ON_DISK: bool = true;
+
+    /// Whether each answer waits until it is on the disks of the owner and the keepers, as with [`Server::sure`](crate::Server::sure).
+    const SURE: bool = false;
+
     /// The state of a server, which is backed up. Written, it has at most [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
     /// All attributes of serde work. A few values cannot be told apart when they are written, as `Some(None)` and `None`. Such a

@@ -58,6 +58,43 @@ impl ViewInfo {
     }
 }
 
+/// How far the disk of one member is: see [`Node::disks`](crate::Node::disks).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DiskInfo {
+    /// The member.
+    pub node: NodeName,
+    /// The disk has all changes that are older than this. None if the member has no disk.
+    pub behind: Option<Duration>,
+    /// Whether the disk has all copies that the last change of the view has brought to its node.
+    pub has_all_copies: bool,
+    /// Whether the disk has taken nothing for ten seconds. Nobody waits for it until it has caught up.
+    pub is_given_up: bool,
+    /// How many bytes the records take. A node knows this of its own disk only.
+    pub bytes: Option<u64>,
+    /// Why the disk takes nothing. A node knows this of its own disk only.
+    pub trouble: Option<String>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for DiskInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "disk of {}: ", self.node)?;
+        let Some(behind) = self.behind else {
+            return f.write_str("none");
+        };
+        write!(f, "at most {:.1} s behind", behind.as_secs_f64())?;
+        if self.is_given_up {
+            f.write_str(", given up")?;
+        } else if !self.has_all_copies {
+            f.write_str(", copies are on their way")?;
+        }
+        self.trouble
+            .as_ref()
+            .map_or(Ok(()), |trouble| write!(f, "; {trouble}"))
+    }
+}
+
 /// Where a server and its copies are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whereis {
@@ -109,7 +146,7 @@ impl fmt::Display for ViewInfo {
         let others = self.waiting_for.iter();
         let others = others.filter(|name| !self.other_cookie.contains(name));
         for line in unlinked::lines(others.map(NodeName::as_str)) {
-            write!(f, "\nno link to {line}")?;
+            write!(f, "\n{line}")?;
         }
         if !self.other_cookie.is_empty() {
             let nodes = list(&self.other_cookie);

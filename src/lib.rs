@@ -65,6 +65,7 @@ mod call;
 mod clock;
 pub mod config;
 mod crash_file;
+mod disk;
 pub mod door;
 mod encoding;
 mod error;
@@ -92,11 +93,13 @@ pub mod security {}
 
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
-pub use error::{AttachError, CallError, ConnectError, Crash, Outcome, StartError, Stopped};
+pub use error::{
+    AttachError, CallError, ConnectError, Crash, DiskError, Outcome, StartError, Stopped,
+};
 pub use gen_server::handle::Server;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
-pub use info::{LocalServer, TimerInfo, ViewInfo, Whereis};
+pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
 pub use node::names::Names;
 pub use node::{Node, NodeBuilder};

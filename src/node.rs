@@ -1,6 +1,8 @@
 //! One node, as a program starts and calls it.
 
 mod commands;
+mod disks;
+mod folder;
 mod life;
 pub(crate) mod names;
 mod platform;
@@ -19,20 +21,25 @@ use ractor::{Actor, SpawnErr};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use self::folder::{Disk, Purpose};
 use self::life::Life;
 use self::platform::Platform;
-use crate::actors::client::{NodeCalls, WeakNodeCalls, part_of};
+use crate::actors::client::{NodeCalls, WeakNodeCalls};
 use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::intake::Intake;
 use crate::actors::listing::Local;
 use crate::actors::members::MembersActor;
 use crate::actors::messages::{ToMembers, ToPart};
+use crate::actors::part::part_of;
 use crate::actors::places::Places;
 use crate::actors::pulse;
 use crate::actors::runner::{PartActor, Runner};
 use crate::actors::shared::{CONTROL_LANE, Shared};
+use crate::actors::solo::{self, SoloActor};
+use crate::actors::writer::Writer;
 use crate::call::{self, Calls};
 use crate::config::Config;
+use crate::disk::{Limit, Store};
 use crate::door::{Answer, Door, Question};
 use crate::encoding;
 use crate::error::{CallError, ConnectError, StartError, Stopped};
@@ -48,6 +55,7 @@ use crate::net::registry::{Claim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, Cuts, DialError, Net, NetConfig, incarnation};
 use crate::protocol::defect::Planted;
+use crate::protocol::disks::Folder;
 use crate::protocol::engine::Request;
 use crate::protocol::members::{Failure, Members, Memory, Status};
 use crate::protocol::site::Site;
@@ -118,8 +126,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the node answer alone and at once: without a network, backups, files, or shells that attach. One process can have any
-    /// number of such nodes. This is for the first hour, and for tests of your own servers:
+    /// Makes the node answer alone and at once: without a network, backups, or shells that attach, and without files unless it has a
+    /// [disk](Self::disk). One process can have any number of such nodes. This is for the first hour, and for tests of your own servers:
     ///
     /// ```
     /// # use serde::{Deserialize, Serialize};
@@ -151,7 +159,43 @@ impl NodeBuilder {
         self
     }
 
-    /// Forgets the cluster of the last node that had this name here. Otherwise the node looks for that cluster.
+    /// Makes the node write what it holds into a folder in [`Config::data`], at most a second late. Then the cluster survives a stop of
+    /// all its nodes: see [disks](crate::guide::disks). No answer waits for the disk, unless it is [sure](Server::sure).
+    ///
+    /// Give all nodes a disk, also those that host nothing, since they keep backups. A [`solo`](Self::solo) node can have one, too.
+    /// If the `init` of a server type reads a database, keep that type [off the disk](GenServer::ON_DISK).
+    #[must_use]
+    pub fn disk(mut self) -> Self {
+        self.platform.disk.is_on = true;
+        self
+    }
+
+    /// Sets how many bytes the records on the [disk](Self::disk) may take: 32 GiB by default, and at least 1 MiB. Give eight times the
+    /// size of the node's servers and backups. At the limit the node goes on without its disk, and says so.
+    #[must_use]
+    pub fn disk_max(mut self, bytes: u64) -> Self {
+        self.platform.disk.limit = Limit(bytes);
+        self
+    }
+
+    /// Makes the end of the node take all that its disk has not synced, as a power cut may.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn play_power_cuts(mut self) -> Self {
+        self.platform.disk.plays_power_cuts = true;
+        self
+    }
+
+    /// Sets for how long the node waits for a folder if the others have everything, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wait_for_folders(mut self, patience: Duration) -> Self {
+        self.platform.patience = Some(patience);
+        self
+    }
+
+    /// Forgets the cluster of the last node that had this name here. Otherwise the node looks for that cluster. Records on the
+    /// [disk](Self::disk) are set aside.
     #[must_use]
     pub fn begin_anew(mut self) -> Self {
         self.begins_anew = true;
@@ -204,7 +248,7 @@ impl NodeBuilder {
         };
         (self.is_solo, self.begins_anew) = (false, false);
         self.cuts = Some(Arc::clone(cuts));
-        self
+        self.play_power_cuts()
     }
 
     fn host<G: GenServer>(mut self, hosted: Hosted<G>) -> Self {
@@ -257,7 +301,7 @@ impl NodeBuilder {
             }
         }
         if is_solo {
-            return Node::start_solo(config, known, planted).await;
+            return Node::start_solo(config, platform.disk, known, planted).await;
         }
         // The start has a task of its own: if the caller gives up, the node still finishes its start, and then leaves.
         let started = Node::start(config, platform, begins_anew, known, planted, cuts);
@@ -346,15 +390,20 @@ impl Node {
             config.cookie_file.clone(),
             config.data.clone(),
         );
+        let disk = platform.disk;
+        let purpose = if begins_anew {
+            Purpose::Anew
+        } else {
+            Purpose::Member
+        };
         let files = move || {
             let registry = Registry::open(data.as_deref())?;
             let claim = registry.claim(&named)?;
-            Ok((registry, claim, Cookie::load(cookie_file.as_deref())?))
+            let cookie = Cookie::load(cookie_file.as_deref())?;
+            let opened = disk.open(registry.dir(), &named, purpose)?;
+            Ok((registry, claim, cookie, opened))
         };
-        // These calls may block: a claim may have to wait, and files may be slow.
-        let files = tokio::task::spawn_blocking(files).await;
-        let (registry, claim, cookie) =
-            files.unwrap_or_else(|e| Err(StartError::Other(e.to_string())))?;
+        let (registry, claim, cookie, opened) = blocking(files).await?;
         let before = claim.before();
         config.data = Some(registry.dir().to_path_buf());
         let net_config = NetConfig {
@@ -380,7 +429,7 @@ impl Node {
             incarnation: NodeId::next_incarnation(incarnation::now(), lived, planted),
         };
         let cluster = ClusterId(rand::random());
-        let hosts = hosts_of(&types)?;
+        let (hosts, off_disk) = (hosts_of(&types)?, off_disk(&types));
         let (shared, runners) = inside(id.clone(), cluster, config, types, planted);
         let intake = Intake {
             runners: runners.clone(),
@@ -419,10 +468,22 @@ impl Node {
             recorded?;
             let me = Member {
                 hosts,
+                off_disk,
                 ..member(addr)
             };
-            let begin = (&memory, places, claim, platform.begin_with);
-            node.begin(me, cluster, runners, begin).await
+            let config = &node.shared.config;
+            let mut machine =
+                Members::new(me, cluster, config.timings, config.backups, rand::random())
+                    .with_on_possible_loss(config.on_possible_loss)
+                    .with_begin(platform.begin_with)
+                    .with_memory(&memory);
+            if let Some(opened) = opened {
+                machine = machine.with_folder(node.start_writer(opened)?);
+            }
+            if let Some(patience) = platform.patience {
+                machine = machine.with_patience(Millis(crate::clock::ms_of(patience)));
+            }
+            node.begin(machine, runners, places, claim).await
         };
         if let Err(error) = begun.await {
             // The node is alone, and has nothing to hand over.
@@ -432,9 +493,10 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts a node that serves alone, without backups. It has no membership: its only view stays, with a lease for ever.
+    /// Starts a node that serves alone, without backups. It has no membership: its view stays, with a lease for ever.
     async fn start_solo(
         mut config: Config,
+        disk: Disk,
         types: HashMap<Kind, Arc<dyn ServerType>>,
         planted: Planted,
     ) -> Result<Self, StartError> {
@@ -444,14 +506,24 @@ impl Node {
         };
         config.backups = 0;
         config.crash_files = false;
-        let cluster = ClusterId(rand::random());
-        let hosts = hosts_of(&types)?;
-        let (shared, runners) = inside(id.clone(), cluster, config, types, planted);
-        let addr = SocketAddr::from(([0, 0, 0, 0], 0));
-        let me = Member {
-            hosts,
-            ..Member::new(id, addr.to_string())
+        let (name, data) = (id.name.clone(), config.data.clone());
+        let open = move || disk.open(Registry::open(data.as_deref())?.dir(), &name, Purpose::Solo);
+        let opened = match disk.is_on {
+            true => blocking(open).await?,
+            false => None,
         };
+        let folder = opened.as_ref().map(|(_, folder)| folder);
+        let known = folder.and_then(|folder| folder.note().mark());
+        let cluster = known.map_or(ClusterId(rand::random()), |mark| mark.cluster);
+        let addr = SocketAddr::from(([0, 0, 0, 0], 0));
+        let mut me = Member {
+            hosts: hosts_of(&types)?,
+            folder: folder.map(|folder| folder.id),
+            off_disk: off_disk(&types),
+            ..Member::new(id.clone(), addr.to_string())
+        };
+        me.terms.backups = 0;
+        let (shared, runners) = inside(id, cluster, config, types, planted);
         let view = View::alone(cluster, me);
         let door = Arc::default();
         let node = Self {
@@ -462,17 +534,38 @@ impl Node {
             addr,
             registry: None,
         };
+        let folder = opened.map(|opened| node.start_writer(opened)).transpose()?;
         node.start_parts(&view, runners).await?;
-        let shared = &node.shared;
-        // There is no membership, so nobody must wait for its answer.
-        shared.members.close();
-        shared.lease.set(&view, Millis(u64::MAX));
-        shared.info.send_replace(ViewInfo {
-            status: Status::Serving,
-            ..ViewInfo::of(&view)
-        });
-        shared.refuses.store(false, Ordering::Release);
+        let shared = Arc::clone(&node.shared);
+        let Some(folder) = folder else {
+            // There is no membership, so nobody must wait for its answer.
+            shared.members.close();
+            solo::serve(&shared, &view);
+            return Ok(node);
+        };
+        let actor = SoloActor { shared };
+        let actor = Actor::spawn_linked(None, actor, (view, folder), node.life.root.clone());
+        node.shared.members.bind(actor.await.map_err(failed)?.0);
+        tokio::select! {
+            _ = node.wait_for(|view| view.status == Status::Serving) => {}
+            stopped = node.stopped() => return Err(StartError::Other(stopped.to_string())),
+        }
         Ok(node)
+    }
+
+    /// Starts the thread of the disk, before the parts. Returns the folder.
+    fn start_writer(&self, (store, folder): (Store, Folder)) -> Result<Folder, StartError> {
+        let shared = &self.shared;
+        let (parts, members) = (shared.parts.clone(), Arc::clone(&shared.members));
+        let writer = Writer::start(
+            shared.name.clone(),
+            (store, folder.note().clone()),
+            parts,
+            members,
+        );
+        let no_thread = |error| StartError::Other(format!("no thread for the disk: {error}"));
+        shared.set_writer(writer.map_err(no_thread)?);
+        Ok(folder)
     }
 
     /// Starts the actors of the parts.
@@ -492,10 +585,10 @@ impl Node {
     /// Starts the guardian, and the actors that drive the protocol.
     async fn begin(
         &self,
-        me: Member,
-        cluster: ClusterId,
+        mut machine: Members,
         runners: Vec<Arc<Runner>>,
-        (memory, places, claim, begin_with): (&Memory, Places, Arc<Claim>, usize),
+        places: Places,
+        claim: Arc<Claim>,
     ) -> Result<(), StartError> {
         let shared = &self.shared;
         let config = &shared.config;
@@ -507,10 +600,6 @@ impl Node {
                 }
             }
         }
-        let mut machine = Members::new(me, cluster, config.timings, config.backups, rand::random())
-            .with_on_possible_loss(config.on_possible_loss)
-            .with_begin(begin_with)
-            .with_memory(memory);
         machine.plant(shared.planted);
         self.start_parts(machine.view(), runners).await?;
         #[cfg(feature = "ractor_cluster")]
@@ -729,6 +818,9 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
+        if G::SURE {
+            return self.server::<G>(key).delete().await;
+        }
         self.ask(key_of::<G>(key)?, call::delete()).await
     }
 
@@ -758,19 +850,22 @@ impl Node {
         answer.await.map_err(|_| CallError::Leaving)
     }
 
-    /// Vouches that the processes of `names` (short or whole) are gone for good, so that nobody waits for them any more.
+    /// Vouches that the processes of `names` (short or whole) are gone for good, so that nobody waits for them any more, nor for their
+    /// folders. A node that runs without its folder can be forgotten, too: it goes on as a newcomer.
     ///
     /// # Errors
     /// See [`Failure`].
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
-        let known: BTreeSet<NodeName> = {
-            let info = self.shared.info.borrow();
-            let known = info.waiting_for.iter().chain(&info.members);
-            known.cloned().collect()
-        };
+        let info = self.shared.info.borrow().clone();
+        let known: BTreeSet<&NodeName> = info.waiting_for.iter().chain(&info.members).collect();
         let whole = |name: &&str| {
             let name = NodeName::new(*name);
-            match name.meant(name.as_str(), &known)[..] {
+            let mut meant = name.meant(name.as_str(), known.iter().copied());
+            // A node that has lost its folder may be back on another host.
+            if meant.iter().any(|it| info.waiting_for.contains(it)) {
+                meant.retain(|it| info.waiting_for.contains(it));
+            }
+            match meant[..] {
                 [] => Ok(name),
                 [whole] => Ok(whole.clone()),
                 [..] => Err(Failure::Ambiguous(name)),
@@ -796,6 +891,9 @@ impl Node {
     /// Hands all data over, leaves the cluster, and stops. Waits until that is done, for 9 s at most. All callers get the
     /// same result. A caller that gives up waiting, by a timeout for instance, does not stop the leave.
     ///
+    /// If all members have [disks](NodeBuilder::disk), the node first waits a second for the others. If they all leave within that
+    /// time, none hands over, as with [`stop_all`](Self::stop_all).
+    ///
     /// # Errors
     /// See [`Failure`]; the node has stopped all the same.
     pub async fn leave(&self) -> Result<(), Failure> {
@@ -804,7 +902,8 @@ impl Node {
     }
 
     /// Like [`leave`](Self::leave), but for good: the others do not expect this node back. When it is started again, it looks
-    /// for no cluster except the one that it is told to connect to.
+    /// for no cluster except the one that it is told to connect to. It empties its folder, and sets the records aside if nobody has
+    /// taken them.
     ///
     /// # Errors
     /// See [`Failure`]; the node has stopped all the same.
@@ -864,12 +963,18 @@ impl Node {
 
     /// Ends the node as the end of its process would: the others hear nothing, and nothing that still runs reaches them.
     pub(crate) async fn crash(&self) {
+        self.cut_power();
         self.shared.begin_leave();
         if let Some(net) = self.shared.net() {
             net.crash().await;
         }
         self.shared.fail("a test has killed it".to_owned());
         self.life.stopped().await;
+    }
+
+    /// Lets nothing more reach the disk of the node.
+    pub(crate) fn cut_power(&self) {
+        self.shared.writer().into_iter().for_each(Writer::cut_power);
     }
 
     /// Kills an internal actor of the node, for tests of what happens then.
@@ -915,6 +1020,21 @@ fn hosts_of(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Result<Hosts, StartEr
     let mut names: Vec<&str> = types.values().map(|server| server.name()).collect();
     names.sort_unstable();
     Hosts::of(&names).map_err(|reason| StartError::Other(reason.to_owned()))
+}
+
+/// The server types that stay off the disk, sorted.
+fn off_disk(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Vec<Kind> {
+    let off = types.iter().filter(|(_, server)| !server.is_on_disk());
+    let off: BTreeSet<Kind> = off.map(|(kind, _)| *kind).collect();
+    off.into_iter().collect()
+}
+
+/// Runs a step of the start that may block: a claim may have to wait, and files may be slow.
+async fn blocking<T: Send + 'static>(
+    step: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    let done = tokio::task::spawn_blocking(step).await;
+    done.unwrap_or_else(|error| Err(StartError::Other(error.to_string())))
 }
 
 /// Makes what the actors of a node share, and what runs its parts.

@@ -8,12 +8,13 @@ use syn::UseTree;
 use syn::visit::Visit;
 
 /// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 24] = [
+const LAYERS: [&str; 25] = [
     "panics",
     "sync",
     "log",
     "clock",
     "protocol",
+    "disk",
     "error",
     "supervisor",
     "config",

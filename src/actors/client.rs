@@ -12,28 +12,22 @@ use crate::call::{self, Asked, Calls, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::log::warn;
-use crate::protocol::PARTS;
 use crate::protocol::engine::{Answer, Located, Page, Request, Selection};
 use crate::protocol::members::Status;
 use crate::protocol::part::requests;
-use crate::protocol::types::{Key, KeyRef, Kind};
+use crate::protocol::types::{Epoch, Key, KeyRef, Kind};
 
 use super::calls::{Client, Refused, Reply, Wait};
 use super::changes::{ASKED_AGAIN, Followed};
 use super::circles;
 use super::condemned;
 use super::messages::ToPart;
-use super::part::PartHandle;
+use super::part::{PartHandle, part_of};
 use super::shared::Shared;
+use super::sure;
 
 /// The pause after a question for a version that failed.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// The number of the part of the key space that a key belongs to.
-pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
-    // This uses the high bits, since the low bits place the keys in the tables of a part.
-    (key.hash() >> 32) as usize % PARTS
-}
 
 impl Shared {
     /// Takes no more calls of clients, and ends their waits for changes.
@@ -115,7 +109,7 @@ impl Shared {
         let info = self.info.borrow();
         if info.status == Status::Refusing {
             let lost = info.possible_loss.last().map(|(_, nodes)| nodes.clone());
-            return CallError::PossibleLoss(lost.unwrap_or_default());
+            return CallError::PossibleLoss(lost.unwrap_or_else(|| info.waiting_for.clone()));
         }
         if info.status == Status::Alone {
             return CallError::Alone;
@@ -149,6 +143,22 @@ pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
 impl Calls for NodeCalls {
     fn is_leaving(&self) -> bool {
         self.shared.leaving.load(Ordering::Acquire)
+    }
+
+    fn begin_sure(&self) -> Result<Epoch, CallError> {
+        if !self.is_inside {
+            self.shared.part_that_serves(0)?;
+        }
+        sure::begin(&self.shared)
+    }
+
+    fn on_disk(
+        &self,
+        since: Epoch,
+        patience: Option<Duration>,
+    ) -> BoxFuture<'static, Result<(), CallError>> {
+        let patience = patience.unwrap_or(self.shared.config.call_timeout);
+        sure::wait(&self.shared, since, patience)
     }
 
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
@@ -253,6 +263,21 @@ impl Calls for WeakNodeCalls {
         match self.upgrade() {
             Ok(calls) => calls.backed_up(key, version, patience),
             Err(error) => Box::pin(async { Err(error) }),
+        }
+    }
+
+    fn begin_sure(&self) -> Result<Epoch, CallError> {
+        self.upgrade()?.begin_sure()
+    }
+
+    fn on_disk(
+        &self,
+        since: Epoch,
+        patience: Option<Duration>,
+    ) -> BoxFuture<'static, Result<(), CallError>> {
+        match self.upgrade() {
+            Ok(calls) => calls.on_disk(since, patience),
+            Err(_) => Box::pin(async { Err(CallError::Lost) }),
         }
     }
 

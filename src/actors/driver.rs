@@ -31,6 +31,7 @@ use crate::wire::{self, Frame};
 
 use super::calls::{Port, Ports, in_ticks};
 use super::casts;
+use super::cutting::Job;
 use super::instance::Instance;
 use super::links;
 use super::listing::Listing;
@@ -58,6 +59,8 @@ pub(super) struct Driver {
     /// Tells a leaving node that the part has nothing left to do.
     quiet: Option<oneshot::Sender<()>>,
     listing: Option<Listing>,
+    /// The cut for the disk that is under way.
+    cutting: Option<Box<Job>>,
     /// The servers that the part wants to put to rest in this tick.
     stateless: Vec<(Key, Epoch)>,
     round: Round,
@@ -92,6 +95,7 @@ impl Driver {
             handlers: Slab::new(),
             quiet: None,
             listing: None,
+            cutting: None,
             stateless: Vec::new(),
             round: Round::default(),
             shared,
@@ -101,7 +105,9 @@ impl Driver {
 
     /// Whether the part has work to do even if its inbox is empty.
     pub(super) fn has_background_work(&self) -> bool {
-        self.part.next_deadline() == Deadline::Now || self.listing.is_some()
+        self.part.next_deadline() == Deadline::Now
+            || self.listing.is_some()
+            || self.cutting.is_some()
     }
 
     /// Does a little of the background work.
@@ -112,6 +118,9 @@ impl Driver {
         }
         if let Some(listing) = self.listing.take() {
             self.listing = listing.go_on(self.part.engine());
+        }
+        if let Some(job) = self.cutting.take() {
+            self.cutting = job.go_on(&mut self.part);
         }
     }
 
@@ -268,6 +277,9 @@ impl Driver {
             ToPart::Leased => self.step(Input::Leased),
             ToPart::Install { view, left } => self.install(view, left),
             ToPart::Calm(epoch) => self.step(Input::Calm(epoch)),
+            ToPart::Cut(job) => self.cutting = job.go_on(&mut self.part),
+            ToPart::Restore(stock) => self.step(Input::Restore(stock)),
+            ToPart::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToPart::Tick => self.tick(),
             ToPart::Quiesce(port) => {
                 self.quiet = Some(port);
@@ -524,6 +536,7 @@ fn settings(shared: &Shared, handle: &PartHandle) -> Settings {
         servers_max: (config.actors_max / PARTS).max(1),
         blank_ticks: REMEMBERED_MS / TICK_MS,
         patience_ticks: in_ticks(config.call_timeout),
+        has_disk: shared.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()
     }

@@ -20,6 +20,9 @@ pub(crate) trait ServerType: Send + Sync {
     fn name(&self) -> &'static str;
     /// When its servers are restarted.
     fn restart(&self) -> Restart;
+    /// Whether nodes may write its servers to their disks.
+    fn is_on_disk(&self) -> bool;
+
     /// Starts a server.
     fn start(&self, start: Start) -> Arc<dyn Resident>;
 }
@@ -62,6 +65,10 @@ impl<G: GenServer> ServerType for Hosted<G> {
 
     fn restart(&self) -> Restart {
         self.restart
+    }
+
+    fn is_on_disk(&self) -> bool {
+        G::ON_DISK
     }
 
     fn start(&self, start: Start) -> Arc<dyn Resident> {

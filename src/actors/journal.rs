@@ -92,6 +92,10 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         let begins = !answers(before);
         return begins.then(|| Line::News("this node answers requests".to_owned()));
     }
+    if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
+        let text = "this node answers nobody: the cluster waits for the folders of the lost nodes";
+        return Some(Line::Trouble(text.to_owned()));
+    }
     if now.status == before.status {
         return None;
     }
@@ -151,6 +155,7 @@ mod tests {
                 possible_loss: Vec::new(),
             },
             view: View {
+                recovery: None,
                 cluster: ClusterId(1),
                 epoch: Epoch(1),
                 members,

@@ -68,6 +68,7 @@ mod tests {
     fn owner_of(names: &[String]) -> Engine {
         let member = |name: &str| Member::new(NodeId::new(name, 1), name);
         let view = View {
+            recovery: None,
             cluster: ClusterId(1),
             epoch: Epoch(1),
             members: vec![member("a@h"), member("b@h")],

@@ -17,11 +17,13 @@ use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
 use crate::net::registry::Claim;
 use crate::protocol::PARTS;
-use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status};
+use crate::protocol::disks::Absence;
+use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status, Wait};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::wire::{self, DecodeError};
 
+use super::desk::{self, Desk};
 use super::inbox::Wake;
 use super::journal::{self, End, Line, Seen};
 use super::messages::{CommandPort, ToMembers, ToPart};
@@ -40,6 +42,7 @@ pub(crate) struct MembersActor {
 pub(crate) struct State {
     machine: Members,
     places: Places,
+    desk: Desk,
     /// When the files of this machine were last read.
     looked: Option<Millis>,
     effects: Vec<Effect>,
@@ -88,6 +91,7 @@ impl Actor for MembersActor {
         let mut state = State {
             machine,
             places,
+            desk: Desk::default(),
             looked: None,
             effects: Vec::new(),
             ports: HashMap::new(),
@@ -118,6 +122,9 @@ impl Actor for MembersActor {
         if self.shared.members.take(&mut items) {
             for item in items {
                 self.item(s, item);
+            }
+            while let Some(sure) = s.desk.next_sure() {
+                self.step(s, Input::Disk(sure));
             }
             self.publish(s);
             self.set_pace(s);
@@ -210,6 +217,11 @@ impl MembersActor {
                 complete,
             } => self.progress(s, part, epoch, complete),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
+            ToMembers::Disk(item) => {
+                if let Some(input) = s.desk.take(item) {
+                    self.step(s, Input::Disk(input));
+                }
+            }
             ToMembers::Connect { peer, port } => {
                 self.command(s, port, None, |token| Input::Connect { peer, token });
             }
@@ -306,6 +318,7 @@ impl MembersActor {
             match effect {
                 Effect::Send { to, msg } => self.shared.tell(&to, &msg),
                 Effect::Install(view) => self.install(s, view),
+                Effect::Disk(effect) => s.desk.carry_out(&self.shared, s.machine.view(), effect),
                 Effect::Lease { until } => {
                     let view = s.machine.view();
                     let had = self.shared.lease.is_valid_in(view);
@@ -336,6 +349,7 @@ impl MembersActor {
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
                     self.shared.set_me(me.id.clone());
+                    s.desk.end_life();
                     let view = s.machine.view();
                     self.shared.for_all_parts(|| ToPart::Dissolve {
                         me: me.id.clone(),
@@ -367,7 +381,8 @@ impl MembersActor {
                 }
                 Effect::Left => {
                     let view = s.machine.view();
-                    if view.members.len() == 1 && view.epoch > Epoch(1) {
+                    let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
+                    if is_last && self.shared.writer().is_none() {
                         warn!(target: journal::TARGET, node = %self.shared.name,
                             "this node is the last of its cluster: what it has ends with it");
                     }
@@ -511,6 +526,9 @@ impl MembersActor {
     fn publish(&self, s: &mut State) {
         let status = self.status(s);
         let mut now = info_of(&s.machine, status);
+        let standings = s.machine.standings(self.shared.lease.now());
+        desk::publish(&self.shared, now.epoch, standings);
+        self.note_waits(s);
         if let Some((wanted, there)) = s.machine.begins_later() {
             let me = self.shared.name.as_str();
             let names = now.waiting_for.iter().map(NodeName::as_str);
@@ -551,6 +569,19 @@ impl MembersActor {
         s.seen = now;
     }
 
+    /// Notes why this node waits for the folders of others, for all texts that name these nodes.
+    fn note_waits(&self, s: &State) {
+        let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
+        for name in &s.seen.info.waiting_for {
+            if waits.iter().all(|(awaited, _)| awaited != name) {
+                unlinked::end_wait(me, name.as_str());
+            }
+        }
+        for (name, wait) in waits {
+            unlinked::note_wait(me, name.as_str(), why_of(wait));
+        }
+    }
+
     /// Logs for whom this node waits, once it knows why.
     fn tell_waits(&self, s: &State, now: &ViewInfo) {
         let mut names = now.waiting_for.iter().map(NodeName::as_str);
@@ -559,12 +590,24 @@ impl MembersActor {
         }
         let text = waits_for(&now.waiting_for);
         let text = match now.status {
-            Status::Joining => format!("looking for a cluster: {text}"),
+            Status::Joining if !s.machine.view().waits() => {
+                format!("looking for a cluster: {text}")
+            }
             _ => text,
         };
         if s.waits.pass(&text).is_some() {
             info!(target: journal::TARGET, node = %self.shared.name, "{text}");
         }
+    }
+}
+
+fn why_of(wait: Wait) -> Why {
+    match wait {
+        Wait::Absent(Absence::NotThere) => Why::HasFolder,
+        Wait::Absent(Absence::OtherFolder) => Why::OtherFolder,
+        Wait::Absent(Absence::OldCopy) => Why::OldFolder,
+        Wait::Reads => Why::ReadsFolder,
+        Wait::HasSameFolder => Why::SameFolder,
     }
 }
 

@@ -1,18 +1,22 @@
 //! The messages in the inboxes of a node's actors.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use crate::disk::Contents;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::{Ran, Request, Selection};
+use crate::protocol::disks;
+use crate::protocol::engine::{Ran, Request, Selection, Stock};
 use crate::protocol::members::Failure;
 use crate::protocol::part::Cast;
 use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 
 use super::calls::Port;
+use super::cutting::Job;
 use super::instance::Instance;
 use super::listing::Local;
 use super::load::Queued;
@@ -92,6 +96,12 @@ pub(crate) enum ToPart {
     /// All parts of the node have completed the barrier of this epoch, so that all copies are in place. The parts get this one
     /// after the other.
     Calm(Epoch),
+    /// The thread of the disk wants the next records of a cut.
+    Cut(Box<Job>),
+    /// The next view goes on from the disks, and this is what our disk has for the part.
+    Restore(Box<Stock>),
+    /// No disk can bring back a copy from before this epoch.
+    Purged(Epoch),
     /// Time passed.
     Tick,
     /// The part accepts no new calls, and reports when none is left.
@@ -143,6 +153,8 @@ pub(crate) enum ToMembers {
     },
     /// A part wants the view after that one, with the same members.
     Renew(Epoch),
+    /// A message about the disks.
+    Disk(ToDisks),
     /// The operator connects a linked peer.
     Connect { peer: NodeId, port: CommandPort },
     /// The operator forgets names.
@@ -160,4 +172,37 @@ pub(crate) enum ToMembers {
         for_good: bool,
         port: oneshot::Sender<()>,
     },
+}
+
+/// A message to the actor that drives the rules of the disks.
+pub(crate) enum ToDisks {
+    Input(disks::Input),
+    /// The folder was read. None if that has failed.
+    Loaded(Option<Box<Loaded>>),
+    /// A client has an answer to a call that was made in the epoch `since`, and waits until it is on all disks.
+    Sure {
+        since: Epoch,
+        port: oneshot::Sender<bool>,
+    },
+}
+
+/// All that a folder has.
+pub(crate) struct Loaded {
+    pub(super) contents: Contents,
+    /// The records of each part.
+    pub(super) stocks: Vec<Stock>,
+    /// How many servers of each type they have.
+    pub(super) servers: BTreeMap<Kind, u64>,
+}
+
+impl Loaded {
+    pub(super) fn new(contents: Contents, stocks: Vec<Stock>) -> Self {
+        let mut servers = BTreeMap::new();
+        stocks.iter().for_each(|stock| stock.count(&mut servers));
+        Self {
+            contents,
+            stocks,
+            servers,
+        }
+    }
 }

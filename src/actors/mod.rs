@@ -18,6 +18,9 @@
 //! Any other call goes from [`part`] to the engine first. If the server lives on another node, the engine forwards the call.
 //! Otherwise it puts the call into the server's queue, and first starts the server if no node has it. A task of [`runner`] runs
 //! this queue. If the server is busy, the task that has the server also runs the new call.
+//!
+//! A node with a disk also has the thread of [`writer`]. The [`desk`] of the membership orders its cuts, and each part copies its
+//! changes into them between its rounds: see [`cutting`].
 
 mod batch;
 pub(crate) mod calls;
@@ -27,6 +30,8 @@ pub(crate) mod circles;
 pub(crate) mod client;
 mod condemned;
 pub(crate) mod contain;
+mod cutting;
+mod desk;
 mod driver;
 pub(crate) mod hosted;
 mod idle;
@@ -49,5 +54,8 @@ pub(crate) mod server;
 mod server_slot;
 mod servers;
 pub(crate) mod shared;
+pub(crate) mod solo;
+mod sure;
 pub(crate) mod terms;
 mod turns;
+pub(crate) mod writer;

@@ -16,6 +16,7 @@ use tokio::task;
 
 use crate::call::Calls;
 use crate::log::throttle::Throttle;
+use crate::protocol::PARTS;
 use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request, Selection};
 use crate::protocol::part::requests;
 use crate::protocol::types::{KeyRef, Kind, NodeName};
@@ -29,6 +30,12 @@ use super::lease::Lease;
 use super::load::Load;
 use super::messages::ToPart;
 use super::residents::Residents;
+
+/// The number of the part of the key space that a key belongs to.
+pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
+    // This uses the high bits, since the low bits place the keys in the tables of a part.
+    (key.hash() >> 32) as usize % PARTS
+}
 
 /// A node, as its servers see it.
 pub(crate) struct ThisNode {
@@ -60,7 +67,7 @@ pub(crate) struct Throttles {
 
 /// What clients, servers and the driver of one part share.
 pub(crate) struct PartHandle {
-    /// The number of the part, from 0 to [`PARTS`](crate::protocol::PARTS) - 1.
+    /// The number of the part, from 0 to [`PARTS`] - 1.
     pub(crate) index: usize,
     pub(crate) this_node: Arc<ThisNode>,
     pub(crate) inbox: Inbox<ToPart>,

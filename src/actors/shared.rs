@@ -16,6 +16,7 @@ use crate::log::warn;
 use crate::net::{Net, Ties};
 use crate::protocol::PARTS;
 use crate::protocol::defect::Planted;
+use crate::protocol::disks::{Ending, Standing};
 use crate::protocol::engine::CENSUSES_MAX;
 use crate::protocol::members::Msg;
 use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
@@ -30,6 +31,7 @@ use super::lease::Lease;
 use super::load::Load;
 use super::messages::{ToMembers, ToPart};
 use super::part::{PartHandle, ThisNode, Throttles};
+use super::writer::Writer;
 
 /// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
 pub(crate) const CONTROL_LANE: usize = PARTS;
@@ -60,6 +62,11 @@ pub(crate) struct Shared {
     /// Held while the servers of this node are listed. Only one list is made at a time, since a list copies all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
     pub(crate) changes: Changes,
+    /// How far the disks of the members are, and in which epoch.
+    pub(crate) standings: watch::Sender<(Epoch, Vec<Standing>)>,
+    /// How the rules of the disks want this node to end.
+    pub(crate) ending: watch::Sender<Option<Ending>>,
+    writer: OnceLock<Writer>,
     net: OnceLock<Net>,
     guardian: OnceLock<Guardian>,
     me: RwLock<NodeId>,
@@ -112,6 +119,9 @@ impl Shared {
             listing: tokio::sync::Mutex::new(()),
             censuses: tokio::sync::Semaphore::new(CENSUSES_MAX / 2),
             changes: Changes::default(),
+            standings: watch::Sender::default(),
+            ending: watch::Sender::default(),
+            writer: OnceLock::new(),
             net: OnceLock::new(),
             guardian: OnceLock::new(),
             me: RwLock::new(me),
@@ -127,6 +137,16 @@ impl Shared {
     /// The network, once there is one.
     pub(crate) fn net(&self) -> Option<&Net> {
         self.net.get()
+    }
+
+    /// Gives the node a disk, before its parts start.
+    pub(crate) fn set_writer(&self, writer: Writer) {
+        let _ = self.writer.set(writer);
+    }
+
+    /// The thread of the disk, if the node has one.
+    pub(crate) fn writer(&self) -> Option<&Writer> {
+        self.writer.get()
     }
 
     /// Gives the node a guardian.

@@ -35,6 +35,8 @@ pub struct Server<G> {
     /// For how long a call is tried again.
     retries: Option<Duration>,
     patience: Option<Duration>,
+    /// Whether an answer waits for the disks.
+    is_sure: bool,
     /// The handler that made this handle.
     handler: Option<Arc<Handler>>,
     of: PhantomData<fn(G)>,
@@ -71,6 +73,7 @@ impl<G: GenServer> Server<G> {
             once: None,
             retries: None,
             patience: None,
+            is_sure: G::SURE,
             handler: None,
             of: PhantomData,
         }
@@ -253,6 +256,18 @@ impl<G: GenServer> Server<G> {
         Self { patience, ..self }
     }
 
+    /// Calls and deletions through the result are answered only when their outcome is on [disk](crate::guide::disks), at the owner and
+    /// at all keepers. So no power cut takes it back. Calls that wait at the same time share the syncs of the disks.
+    ///
+    /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with [`CallError::Failed`]. While a disk
+    /// is given up, it fails with [`CallError::Suspended`]. Both name the member, and the call is not carried out. If a disk fails
+    /// while the answer waits, the outcome is unknown. The wait for the disks has a [`timeout`](Self::timeout) of its own.
+    #[must_use]
+    pub fn sure(self) -> Self {
+        let is_sure = true;
+        Self { is_sure, ..self }
+    }
+
     fn id(&self) -> Option<RequestId> {
         self.once.as_ref().map(|once| once.id)
     }
@@ -262,6 +277,7 @@ impl<G: GenServer> Server<G> {
         Self {
             once: None,
             retries: None,
+            is_sure: false,
             ..self.clone()
         }
     }
@@ -394,8 +410,28 @@ impl<G: GenServer> Server<G> {
             let backed_up = handler.backed_up(&*self.calls, self.patience);
             Box::pin(backed_up).await?;
         }
+        if self.is_sure {
+            return Box::pin(self.send_sure(key, request)).await;
+        }
         let asked = self.calls.ask(key, request, self.patience)?;
         asked.outcome().await
+    }
+
+    async fn send_sure(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
+        if !G::ON_DISK {
+            return Err(CallError::Failed(format!(
+                "its answer must be on disk, and the type '{}' stays off the disk (ON_DISK); ask for one of the two",
+                G::NAME
+            )));
+        }
+        let since = self.calls.begin_sure()?;
+        let outcome = self
+            .calls
+            .ask(key, request, self.patience)?
+            .outcome()
+            .await?;
+        self.calls.on_disk(since, self.patience).await?;
+        Ok(outcome)
     }
 }
 
@@ -407,6 +443,7 @@ impl<G> Clone for Server<G> {
             once: self.once.clone(),
             retries: self.retries,
             patience: self.patience,
+            is_sure: self.is_sure,
             handler: self.handler.clone(),
             of: PhantomData,
         }

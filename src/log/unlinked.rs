@@ -53,6 +53,18 @@ pub(crate) enum Why {
     Clock,
     /// Nodes, but not yet as many as begin a cluster.
     TooFew { there: usize, wanted: usize },
+    /// The node is not there, and its folder is needed.
+    HasFolder,
+    /// The node is there, with another folder than it had.
+    OtherFolder,
+    /// The node is there, and its folder has less than it had.
+    OldFolder,
+    /// The node is there, and reads its folder.
+    ReadsFolder,
+    /// The node is a member, and has a copy of our folder.
+    SameFolder,
+    /// The node is a member, and its disk takes nothing.
+    DiskGivenUp,
 }
 
 impl Why {
@@ -80,6 +92,12 @@ impl Why {
             Self::TooFew { there, wanted } => {
                 format!("{there} of the {wanted} nodes that begin the cluster are there")
             }
+            Self::HasFolder => "the newest state may be in a folder that is not here".to_owned(),
+            Self::OtherFolder => "the folder is empty, or is another one than before".to_owned(),
+            Self::OldFolder => "the folder is an old copy, or has lost its records".to_owned(),
+            Self::ReadsFolder => "the folder is still being read".to_owned(),
+            Self::SameFolder => "a member has a copy of this node's folder".to_owned(),
+            Self::DiskGivenUp => "the answer must be on a disk that takes nothing".to_owned(),
         }
     }
 
@@ -107,6 +125,11 @@ impl Why {
             Self::TooFew { .. } => {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
+            Self::HasFolder => format!("start {it}"),
+            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder"),
+            Self::ReadsFolder => "wait a moment".to_owned(),
+            Self::SameFolder => "start this node with an empty data directory".to_owned(),
+            Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }
     }
 
@@ -119,14 +142,32 @@ impl Why {
             | Self::NoAnswer(_)
             | Self::Broken(_)
             | Self::NoNode
-            | Self::AnotherNode(_) => true,
+            | Self::AnotherNode(_)
+            | Self::HasFolder
+            | Self::OtherFolder
+            | Self::OldFolder => true,
             Self::Tls
             | Self::AnotherCookie
             | Self::AnotherRelease { .. }
             | Self::SameName
             | Self::Clock
-            | Self::TooFew { .. } => false,
+            | Self::TooFew { .. }
+            | Self::ReadsFolder
+            | Self::SameFolder
+            | Self::DiskGivenUp => false,
         }
+    }
+
+    /// Whether the node is linked, and the reason lies in its folder.
+    fn is_linked(&self) -> bool {
+        matches!(
+            self,
+            Self::OtherFolder
+                | Self::OldFolder
+                | Self::ReadsFolder
+                | Self::SameFolder
+                | Self::DiskGivenUp
+        )
     }
 
     /// Whether the operator has to correct something, even if the node runs.
@@ -165,6 +206,23 @@ pub(crate) fn note_too_few(node: &str, peer: &str, there: usize, wanted: usize) 
     if !of_peer.get(node).is_some_and(is_other) {
         let (why, addr) = (Why::TooFew { there, wanted }, String::new());
         of_peer.insert(node.to_owned(), Reason { why, addr });
+    }
+}
+
+/// Notes that `node` waits for another one because of its folder. If there is no link to that one, the reason for that says more.
+pub(crate) fn note_wait(node: &str, peer: &str, why: Why) {
+    let of_link = reason(node, peer).filter(|(_, reason)| !reason.why.is_linked());
+    if why.is_linked() || of_link.is_none() {
+        let addr = String::new();
+        note(node, peer, Reason { why, addr });
+    }
+}
+
+/// Drops the reason of [`note_wait`].
+pub(crate) fn end_wait(node: &str, peer: &str) {
+    let is_wait = |why: Why| why.is_linked() || why == Why::HasFolder;
+    if reason(node, peer).is_some_and(|(_, reason)| is_wait(reason.why)) {
+        clear(node, peer);
     }
 }
 
@@ -209,13 +267,15 @@ pub(crate) fn reason(node: &str, name: &str) -> Option<(String, Reason)> {
     found.find_map(|(peer, of_peer)| Some((peer.clone(), of_peer.get(node)?.clone())))
 }
 
-/// Says for each node why it is not linked, if that is known: one line for all nodes with the same reason.
+/// Says for each node why it is not linked, or what is wrong with its folder, if that is known: one line for all nodes with the same
+/// reason.
 pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let groups = groups(names).into_iter();
     let known = groups.filter_map(|group| Some((group.why.clone()?, group)));
     let line = |(why, group): (Why, Group<'_>)| {
         format!(
-            "{}: {}",
+            "{}{}: {}",
+            if why.is_linked() { "" } else { "no link to " },
             group.names.join(", "),
             why.fact(&group.addrs.join(", "))
         )
@@ -258,6 +318,10 @@ impl Group<'_> {
             return format!("{names}: {what}");
         }
         let gone = self.names.join(" ");
+        let is = match self.why.as_ref().is_some_and(Why::is_linked) {
+            true => "that is",
+            false => is,
+        };
         // A service has no shell of its own, so the text says where there is one.
         format!(
             "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good"
@@ -317,7 +381,7 @@ mod tests {
         clear("a@unlinked", "b@unlinked");
         assert_eq!(
             lines(["b@unlinked", "c@unlinked"]),
-            ["c@unlinked: nobody listens at h:2"]
+            ["no link to c@unlinked: nobody listens at h:2"]
         );
         assert!(
             waits_for(["b@unlinked"]).starts_with("waiting for b@unlinked: see whether it runs")

@@ -1,18 +1,22 @@
 //! The commands that every node answers at its [door](crate::door), whatever program it runs in.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use crate::actors::listing::Local;
 use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
-use crate::info::Whereis;
+use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
 use crate::transfer;
 
 use super::Node;
 
+/// How long `wait_safe` waits until it says what is still missing.
+const SAFE_MAX: Duration = Duration::from_secs(60);
+
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 14] = [
+const COMMANDS: [(&str, &str); 16] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -53,6 +57,11 @@ const COMMANDS: [(&str, &str); 14] = [
         "accept_loss",
         "goes on where nodes refuse since something may be lost",
     ),
+    (
+        "wait_safe",
+        "waits until all copies are in place, and on disk",
+    ),
+    ("stop_all", "stops all members; their disks keep everything"),
     ("leave", "hands everything over and leaves the cluster"),
 ];
 
@@ -78,7 +87,14 @@ impl Node {
                 let quotes = "A KEY with spaces stands in double quotes.".to_owned();
                 Ok(COMMANDS.map(line).into_iter().chain([quotes]).collect())
             }
-            ["view"] => lines(&self.view()),
+            ["view"] => {
+                let mut lines = lines(&self.view())?;
+                // Scripts take the state, and all that follows it, for what is wrong.
+                let state = lines.iter().position(|line| line.starts_with("state: "));
+                let at = state.unwrap_or_default();
+                lines.splice(at..at, self.disks().iter().map(DiskInfo::to_string));
+                Ok(lines)
+            }
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),
             ["counters"] => {
                 let has = [
@@ -89,7 +105,11 @@ impl Node {
                 let has = has.map(|(name, n)| format!("{name}: {n}"));
                 let counted = self.counters();
                 let counted = counted.named().map(|(name, n)| format!("{name}: {n}"));
-                Ok(has.into_iter().chain(counted).collect())
+                Ok(has
+                    .into_iter()
+                    .chain(counted)
+                    .chain(self.disk_counters())
+                    .collect())
             }
             ["servers", server] => {
                 let kind = self.kind(server)?;
@@ -140,6 +160,8 @@ impl Node {
             ["connect", peer] => done(self.connect(peer).await),
             ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),
             ["accept_loss"] => done(self.accept_loss().await),
+            ["wait_safe"] => done(self.wait_safe(SAFE_MAX).await),
+            ["stop_all"] => done(self.stop_all().await),
             ["leave"] => done(self.leave_for_good().await),
             [name, ..] => {
                 let is_it = |(usage, _): &&(&str, &str)| usage.split(' ').next() == Some(name);
@@ -149,6 +171,21 @@ impl Node {
                 })
             }
         }
+    }
+
+    /// The lines of `counters` about this node's disk, if it has one.
+    fn disk_counters(&self) -> Vec<String> {
+        let own = self
+            .disks()
+            .into_iter()
+            .find(|disk| disk.node == *self.name());
+        let Some((behind, bytes)) = own.and_then(|disk| disk.behind.zip(disk.bytes)) else {
+            return Vec::new();
+        };
+        vec![
+            format!("disk_behind_ms: {}", behind.as_millis()),
+            format!("disk_bytes: {bytes}"),
+        ]
     }
 
     /// The kind of a server type that some member hosts.

@@ -4,7 +4,7 @@
 //!   Node::leave, or the last Node is dropped ──▶ hand over ──┐
 //!   an internal actor ends ──────────────────────────────────┤
 //!                                                            ▼
-//!                            farewell, network ends ──▶ departed ──▶ actors end, name free ──▶ stopped
+//!                  farewell, network ends, last cut ──▶ departed ──▶ actors end, name free ──▶ stopped
 //! ```
 //! Callers only wait for that task. So a caller that gives up changes nothing, and all callers get the same result.
 //!
@@ -12,6 +12,7 @@
 //! that: it would take longer to end 200,000 actors than to hand them over. A node that has *stopped* has also ended its actors,
 //! and another one can start in this process.
 
+mod disk;
 mod ends;
 
 use std::future::Future;
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::platform::Platform;
 use crate::actors::contain;
@@ -33,6 +34,7 @@ use crate::error::Stopped;
 use crate::log::blocked::Watch;
 use crate::log::{error, warn};
 use crate::net::registry::Claim;
+use crate::protocol::disks::Ending;
 use crate::protocol::members::{Failure, Memory, Status};
 
 /// How long a node that leaves has for its open requests and then for its data.
@@ -41,11 +43,20 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(7);
 const QUIET_MAX: Duration = Duration::from_millis(3_500);
 /// How long a node waits until it has said farewell and its network has ended. What takes longer goes on in the background.
 const DEPART_MAX: Duration = Duration::from_secs(1);
+/// The last cut for the disk has the time that the hand-over and the farewell have left, and this much at least.
+const CLOSE_MIN: Duration = Duration::from_millis(500);
+
 /// How long a node waits for the end of its actors and for destructors of user code. What takes longer goes on in the
 /// background.
 const END_MAX: Duration = Duration::from_secs(1);
 /// `docker stop` kills a process 10 s after SIGTERM.
-const _: () = assert!(HAND_OVER_MAX.as_secs() + DEPART_MAX.as_secs() + END_MAX.as_secs() < 10);
+const _: () = assert!(
+    HAND_OVER_MAX.as_millis()
+        + DEPART_MAX.as_millis()
+        + CLOSE_MIN.as_millis()
+        + END_MAX.as_millis()
+        < 10_000
+);
 
 /// The life of a node, as its handles see it. When this is dropped, the node leaves.
 pub(super) struct Life {
@@ -93,10 +104,12 @@ impl Life {
         let root = root.get_cell();
         let (top, asked, gone) = (root.clone(), Arc::clone(&leave), Arc::clone(&for_good));
         tokio::spawn(async move {
-            let (why, for_good) = run(&shared, &asked, &gone, root_ended).await;
+            let (why, for_good, began) = run(&shared, &asked, &gone, root_ended).await;
             shared.begin_leave();
             let departing = depart(Arc::clone(&shared), why.clone(), for_good);
             let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
+            let until = (began + HAND_OVER_MAX + DEPART_MAX).max(Instant::now() + CLOSE_MIN);
+            let why = disk::close(&shared, why, for_good, until).await;
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
                 let (addr, life) = (net.local_addr(), shared.me().incarnation);
                 if let Err(error) = claim.record(addr, life, &Memory::default()) {
@@ -157,24 +170,31 @@ async fn reason(mut ended: watch::Receiver<Option<Stopped>>) -> Stopped {
     why.unwrap_or_else(|| Stopped::Failed("its tokio runtime has ended".to_owned()))
 }
 
-/// Waits until the node has left, or has failed internally. Returns why it stops, and whether it leaves for good.
+/// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves for good, and since when.
 async fn run(
     shared: &Shared,
     asked: &Notify,
     for_good: &AtomicBool,
     root_ended: impl Future<Output = ()>,
-) -> (Stopped, bool) {
+) -> (Stopped, bool, Instant) {
     let mut failure = shared.failure.subscribe();
     let failed = async {
         let reason = failure.wait_for(Option::is_some).await;
         reason.ok().and_then(|reason| reason.clone())
     };
     let left = async {
-        asked.notified().await;
-        let for_good = for_good.load(Ordering::Acquire);
-        let handed_over = timeout(HAND_OVER_MAX, hand_over(shared, for_good)).await;
+        tokio::select! {
+            () = asked.notified() => {}
+            () = disk::reached(shared, Ending::Ordered) => {}
+        }
+        let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
+        let handed_over = tokio::select! {
+            biased;
+            () = disk::reached(shared, Ending::Together) => Ok(Ok(())),
+            handed_over = timeout(HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
+        };
         let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
-        (Stopped::Left(handed_over), for_good)
+        (Stopped::Left(handed_over), for_good, began)
     };
     let reason = tokio::select! {
         biased;
@@ -183,15 +203,18 @@ async fn run(
         left = left => return left,
     };
     error!(node = %shared.name, "this node stops, its inside failed: {reason}");
-    (Stopped::Failed(reason), false)
+    (Stopped::Failed(reason), false, Instant::now())
 }
 
 async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
-    let has_members = shared.members.actor().is_some();
+    let has_members = shared.net().is_some() && shared.members.actor().is_some();
     if !has_members && shared.refuses.load(Ordering::Acquire) {
         return Ok(()); // the start has failed
     }
     shared.begin_leave();
+    if has_members && !for_good && shared.writer().is_some() {
+        disk::announce(shared).await;
+    }
     // Without a majority, nobody can agree to the leave or acknowledge the waiting calls. If the others are only slow, as on a
     // busy machine, they answer within the time after which they would count as lost.
     let mut info = shared.info.subscribe();

@@ -1,7 +1,9 @@
-//! A platform decides where a node is reached, in which zone it runs, and how many nodes begin its cluster.
+//! A platform decides where a node is reached, in which zone it runs, whether it has a disk, and how many nodes begin its cluster.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use super::folder::Disk;
 use crate::error::StartError;
 use crate::net::names;
 use crate::protocol::types::NodeName;
@@ -15,6 +17,9 @@ pub(super) struct Platform {
     pub(super) zone: String,
     /// How many nodes begin a cluster; 0 if the list of nodes decides that.
     pub(super) begin_with: usize,
+    pub(super) disk: Disk,
+    /// For tests: how long the node waits for a folder if the others have everything.
+    pub(super) patience: Option<Duration>,
 }
 
 impl Platform {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::actors::client::part_of;
 use crate::actors::messages::ToPart;
+use crate::actors::part::part_of;
+use crate::actors::writer::Writer;
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::PARTS;
@@ -58,11 +59,10 @@ impl Node {
         let backups = page
             .backups
             .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
-        let types = view
-            .hosts
-            .keys()
-            .map(|name| (Kind::of(name), name.as_str()))
-            .collect();
+        let remembered = self.shared.writer().map(Writer::types).unwrap_or_default();
+        let names = view.hosts.keys().map(String::as_str);
+        let names = names.chain(remembered.iter().map(|name| name.as_str()));
+        let types = names.map(|name| (Kind::of(name), name)).collect();
         let servers = backups.iter().map(|backup| saved(backup, &types));
         let (part, from) = next_range(part, page.to);
         let next = (part < PARTS).then_some(Cursor {

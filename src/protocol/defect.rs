@@ -16,7 +16,7 @@ macro_rules! defects {
         }
 
         impl Defect {
-            /// All defects: first those of the data, then those of the views, then those of the leases.
+            /// All defects: first those of the data, then those of the views, of the disks, and those of the leases.
             pub const ALL: &[Self] = &[$(Self::$name),*];
         }
     };
@@ -154,6 +154,30 @@ defects! {
     /// The last members leave at the same moment, each with the others as its keepers.
     AllLeaveAtOnce,
 
+    /// A cluster goes on from the first folders that are there.
+    FirstFoldersGoOn,
+    /// Nobody waits for a member of the latest view if the others have copies of all its servers.
+    LatestUnawaited,
+    /// A loss of folders is counted from the latest view, not from the last one that was on all disks.
+    LossFromLatest,
+    /// The records of a folder count although it was not purged at the horizon.
+    StaleFolderCounts,
+    /// An old copy of a folder counts as the folder itself.
+    OldCopyUnseen,
+    /// A node that joins a living cluster keeps the old records in its folder.
+    JoinerKeeps,
+    /// A disk removes a record as soon as its node has dropped it.
+    RemovedAtOnce,
+    /// A view counts as being on all disks when it is on one.
+    BaseWithoutRound,
+    /// The record of a deleted server is dropped while a disk may have an older copy.
+    BlankBeforeDisks,
+    /// A sure answer waits only for the disk of the client's node.
+    SureOnOne,
+    /// A cluster that has gone on from its folders answers before the disks know of that.
+    AnswersFirst,
+    /// Survivors that are no majority go on without the folders of the others.
+    SurvivorsGoOn,
     /// Votes do not wait until the promises to the evicted ran out.
     NoWait,
     /// The members of a view get no fresh promise when it is installed.
@@ -254,7 +278,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 72);
+        assert_eq!(Defect::ALL.len(), 84);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

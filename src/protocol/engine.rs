@@ -23,7 +23,7 @@
 //! | the way of a request | `intake`, `routing`, `forwards`, `suspects`, `timers` |
 //! | the home of a key | `directory`, `inquiry`, `locate`, `census` |
 //! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
-//! | the slots, with the copies that they lack | `slots`, and within it `fit`, `sweep`, `healing`, `blanks` |
+//! | the slots, with the copies that they lack | `slots`, and within it `fit`, `sweep`, `healing`, `blanks`, `changes`, `stock` |
 //! | what waits, and its limits | `books`, `wanted`, `parked` |
 //! | the view | `layout`, `barrier`, `context`, `checks` |
 //! | vocabulary and containers, without rules | `messages`, `effect`, `store` |
@@ -68,7 +68,7 @@ pub use messages::{
     Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
 pub use selection::{ListedBackup, Page, Selection};
-pub use slots::PREFETCHED;
+pub use slots::{CutEnd, PREFETCHED, Records, Stock, Walk};
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;
 pub(crate) use store::queue::Queue;

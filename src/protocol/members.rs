@@ -24,6 +24,7 @@
 //! | How does a node hear of a view, or of its eviction? | `news` |
 //! | Which settings are in force? | `terms` |
 //! | What may be lost with members that vanish? | `loss`, `copies` |
+//! | When does a cluster go on from the folders of its members? | `restore` |
 //! | Which nodes does a node know, dial and write down? | `contacts`, `files` |
 //! | What do nodes without a common view tell each other? | `greetings` |
 //! | Which nodes belong to another cluster? | `foreign` |
@@ -36,7 +37,7 @@
 //! messages are checked, and those that no correct node sends are refused.
 
 pub use super::types::{OnPossibleLoss, Terms};
-pub use interface::{Effect, Failure, Input, Memory, Neighbour, Status};
+pub use interface::{Effect, Failure, Input, Memory, Neighbour, Status, Wait};
 pub use machine::Members;
 pub use messages::{Greeting, Msg, Pong, Refusal, Role};
 pub use terms::Timings;
@@ -64,6 +65,7 @@ mod loss;
 mod machine;
 mod messages;
 mod news;
+mod restore;
 mod serving;
 mod sound;
 mod terms;

@@ -180,6 +180,7 @@ pub mod blob;
 #[doc(hidden)]
 pub mod defect;
 pub mod delta;
+pub mod disks;
 pub mod engine;
 pub mod growing;
 pub mod lease;

@@ -17,7 +17,7 @@
 //! Rule: **Install** (views).
 //!
 //! A new view voids all that waits for peers. Then the engine takes the view, and sends again what still matters. Frames that came before
-//! their view are read last.
+//! their view are read last. A part skips a view that waits for folders.
 
 mod backup;
 mod casts;
@@ -44,7 +44,8 @@ mod watchers;
 use std::convert::Infallible;
 
 use super::defect::Defect;
-use super::engine::{self, Answer, Engine, Msg, Ran, Request};
+use super::disks::Cut;
+use super::engine::{self, Answer, CutEnd, Engine, Msg, Ran, Records, Request, Stock, Walk};
 use super::types::{Epoch, Key, NodeId};
 use super::view::View;
 use casts::{Casts, Unbacked};
@@ -79,6 +80,8 @@ pub struct Part {
     turn: Option<Epoch>,
     /// The peers that were sent our view, or asked for theirs, since the last tick.
     told: Vec<NodeId>,
+    /// The records of the disk, for the next view.
+    stock: Option<Box<Stock>>,
 }
 
 impl Part {
@@ -94,6 +97,7 @@ impl Part {
             stateless: Stateless::default(),
             turn: None,
             told: Vec::new(),
+            stock: None,
             me,
             settings,
         }
@@ -172,7 +176,11 @@ impl Part {
             }
             Input::NotSent(peer) => self.out.exchange.disconnected(&peer),
 
+            // A request that ran in such a view would get a generation that outranks the disks.
+            Input::Install { view, .. } if view.waits() => {}
             Input::Install { view, left } => self.install(lease, view, left),
+            Input::Restore(stock) => self.stock = Some(stock),
+            Input::Purged(epoch) => self.engine.note_purged(epoch),
             Input::Dissolve { me, view } => self.dissolve(me, view),
             Input::Calm(epoch) => {
                 self.turn = Some(epoch);
@@ -243,6 +251,19 @@ impl Part {
             true => Deadline::Now,
             false => Deadline::Tick,
         }
+    }
+
+    /// Begins a cut for the disk, unless the cut is for another life of the node. [`Engine::is_cutting`] tells.
+    pub fn begin_cut(&mut self, cut: &Cut, walk: Option<Walk>) {
+        if cut.life == self.me.incarnation {
+            let numbers = (cut.number, cut.released);
+            self.engine.begin_cut(numbers, walk, &cut.note.off_disk);
+        }
+    }
+
+    /// Copies a few records of the cut that is under way. Returns how it has ended, if nothing is left of it.
+    pub fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
+        self.engine.copy_next(to)
     }
 
     /// Whether no client and no cast waits here. A leaving node waits for that.
@@ -337,7 +358,14 @@ impl Part {
         self.turn = None;
         self.out.exchange.clear();
         self.engine.note_leavers(left);
-        self.step(lease.is_in(&view), engine::Input::Install(view));
+        let leased = lease.is_in(&view);
+        match self.stock.take() {
+            Some(stock) => self.engine.restore(leased, view, *stock, &mut self.out),
+            None => self
+                .engine
+                .handle(leased, engine::Input::Install(view), &mut self.out),
+        }
+        self.interpret_all();
         self.out.exchange.keep_members(self.engine.view());
         self.release(lease.is_in(self.engine.view()));
         for frame in self.early.take() {

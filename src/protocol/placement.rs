@@ -313,6 +313,7 @@ mod tests {
         let mut members: Vec<Member> = members.collect();
         members.sort();
         Placement::of(&View {
+            recovery: None,
             cluster: ClusterId(1),
             epoch: Epoch(1),
             members,

@@ -209,6 +209,12 @@ pub struct Member {
     /// Where it runs. Nodes of release 0.2.0 do not say it.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub site: Option<Site>,
+    /// The folder into which it writes what it holds, if it has one.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub folder: Option<FolderId>,
+    /// The server types that it hosts, and that no member may write to its disk.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub off_disk: Vec<Kind>,
     /// What later releases say of it.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
@@ -224,6 +230,8 @@ impl Member {
             hosts: Hosts::ALL,
             terms: Terms::default(),
             site: None,
+            folder: None,
+            off_disk: Vec::new(),
             later: Later::default(),
         }
     }
@@ -299,6 +307,10 @@ impl fmt::Display for ClusterId {
     }
 }
 
+/// Names the folder of a node. It is drawn at random, and stays when the node gets another name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct FolderId(pub u64);
+
 /// Numbers the views of one cluster; each is decided once.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
@@ -321,6 +333,15 @@ impl Epoch {
     #[must_use]
     pub fn after_loss(self, dice: u64) -> Self {
         Self(self.0 + LOSS_STEP + dice % LOSS_STEP)
+    }
+
+    /// The epoch of a view that goes on from disks, in which the node `by` has begun its life.
+    ///
+    /// The folders may be copies, and later epochs may have been used since these were made. So the epoch is also no less than the
+    /// milliseconds of the wall clock, which the incarnation tells.
+    #[must_use]
+    pub fn after_stop(self, dice: u64, by: &NodeId) -> Self {
+        self.after_loss(dice).max(Self(by.incarnation / 1_000))
     }
 
     /// Whether a loss lies between the view of the epoch `before` and that of this one.
@@ -424,6 +445,11 @@ impl Unhashed {
     /// The server type.
     pub(crate) fn kind(&self) -> Kind {
         self.kind
+    }
+
+    /// The server's own name.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     /// Whether this is the same key as `key`. Does not compare the hashes.

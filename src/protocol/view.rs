@@ -18,9 +18,41 @@ pub struct View {
     pub leaving: Vec<NodeId>,
     /// The settings in force.
     pub terms: Terms,
+    /// What the cluster has done about losses, if its members have folders.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub recovery: Option<Box<Recovery>>,
     /// What later releases add. All members must have the same view, so a node passes this on.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
+}
+
+/// What a view says of the folders of its members: see `members/restore.rs`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Recovery {
+    /// Whether the members answer nobody, since they wait for folders.
+    pub waits: bool,
+    /// The last view that went on from the folders.
+    pub restored: Option<Restored>,
+    /// The last epoch that went on after a possible loss.
+    pub lost_at: Epoch,
+    /// What later releases add.
+    #[serde(default, deserialize_with = "growing::short")]
+    pub later: Later,
+}
+
+/// How a view went on from the folders.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Restored {
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// The members whose records count.
+    pub disks: Vec<NodeId>,
+    /// The members that have not stopped, and whose memories count.
+    pub memories: Vec<NodeId>,
+    /// The former members that do not bring what they had.
+    pub missing: Vec<NodeId>,
+    /// Whether some server may have had all its copies on these.
+    pub is_lossy: bool,
 }
 
 impl View {
@@ -32,6 +64,7 @@ impl View {
             terms: me.terms,
             members: vec![me],
             leaving: Vec::new(),
+            recovery: None,
             later: Later::default(),
         }
     }
@@ -100,7 +133,54 @@ impl View {
             members,
             leaving: gone,
             terms: self.terms,
+            recovery: self.recovery.clone(),
             later: self.later.clone(),
         }
+    }
+}
+
+// The folders.
+impl View {
+    /// Whether each member has a folder.
+    pub fn has_folders(&self) -> bool {
+        self.members.iter().all(|member| member.folder.is_some())
+    }
+
+    /// See [`Recovery::waits`].
+    pub fn waits(&self) -> bool {
+        self.recovery.as_ref().is_some_and(|it| it.waits)
+    }
+
+    /// See [`Recovery::restored`].
+    pub fn restored(&self) -> Option<&Restored> {
+        self.recovery.as_ref()?.restored.as_ref()
+    }
+
+    /// See [`Recovery::lost_at`].
+    pub fn lost_at(&self) -> Epoch {
+        self.recovery.as_ref().map_or(Epoch(0), |it| it.lost_at)
+    }
+
+    /// The same view, which waits for folders.
+    #[must_use]
+    pub fn waiting(mut self) -> Self {
+        self.recovery.get_or_insert_default().waits = true;
+        self
+    }
+
+    /// The same view, which goes on after a possible loss.
+    #[must_use]
+    pub fn after_loss(mut self) -> Self {
+        self.recovery.get_or_insert_default().lost_at = self.epoch;
+        self
+    }
+
+    /// The same members, who go on from their folders.
+    #[must_use]
+    pub fn with_restored(mut self, restored: Restored) -> Self {
+        self.epoch = restored.epoch;
+        let recovery = self.recovery.get_or_insert_default();
+        (recovery.waits, recovery.restored) = (false, Some(restored));
+        self
     }
 }

@@ -178,6 +178,39 @@ impl Cluster {
         }
     }
 
+    /// Cuts the power of all nodes at the same moment. They end as by [`kill`](Self::kill), and their [disks](NodeBuilder::disk) keep
+    /// only what they had synced. [`power_on`](Self::power_on) starts them again.
+    pub async fn power_off(&self) {
+        let processes: Vec<Process> = {
+            let mut lives = lock(&self.lives);
+            lives.iter().for_each(|life| life.node.cut_power());
+            let processes = lives.iter_mut().filter_map(|life| life.process.take());
+            processes.collect()
+        };
+        let end = |mut processes: Vec<Process>| processes.iter_mut().for_each(|it| it.lives = None);
+        // If the runtime of the test ends, nobody waits.
+        let _ = tokio::task::spawn_blocking(move || end(processes)).await;
+    }
+
+    /// Starts all nodes that do not run, with nothing but their files, and waits until the cluster is [ready](Self::ready). Nodes with
+    /// [disks](NodeBuilder::disk) go on with what these have. Without disks, the cluster begins empty.
+    ///
+    /// # Errors
+    /// A node cannot start, or the nodes do not become one cluster within a minute.
+    pub async fn power_on(&self) -> Result<(), BoxError> {
+        let has_stopped = |node: &usize| self.node(*node).view().status == Status::Leaving;
+        let stopped: Vec<usize> = (0..self.files.nodes).filter(has_stopped).collect();
+        for node in &stopped {
+            self.kill(*node).await;
+        }
+        let begun: Vec<_> = stopped.iter().map(|node| self.begin(*node)).collect();
+        for (node, begun) in stopped.into_iter().zip(begun) {
+            let life = begun.started().await?;
+            lock(&self.lives)[node] = life;
+        }
+        self.ready().await
+    }
+
     /// Breaks the way between two nodes: what they send each other does not arrive, and nobody tells them. After a moment, a third node
     /// that reaches both passes it on. So to cut a node off, cut it from all others: it stops answering within a second, and the
     /// others take over after two.

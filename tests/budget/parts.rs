@@ -32,6 +32,7 @@ struct Pair {
 pub(crate) fn run(rewards: u64) -> Res<()> {
     let ids = ["a@h", "b@h"].map(|name| NodeId::new(name, 1));
     let view = View {
+        recovery: None,
         cluster: ClusterId(1),
         epoch: Epoch(1),
         members: ids

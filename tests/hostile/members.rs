@@ -153,6 +153,7 @@ impl World {
                 }
                 Effect::Refused { .. } => self.refused += 1,
                 Effect::Install(_)
+                | Effect::Disk(_)
                 | Effect::Remember(_)
                 | Effect::Founded { .. }
                 | Effect::Lease { .. }
@@ -258,6 +259,8 @@ fn greeting(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Greeting {
         wants: ids.iter().map(|id| id.name.clone()).collect(),
         refuses: dice.percent(50).then_some(view.epoch),
         listed: Some(ids.iter().map(|id| id.name.clone()).collect()),
+        folder: None,
+        unawaited: ids.to_vec(),
     }
 }
 
@@ -284,6 +287,7 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
             unheard: many(dice),
             pong: dice.percent(50).then(|| some_pong(dice, epoch)),
             can_wait: dice.percent(50),
+            disk: None,
         },
         1 => Msg::Pong(some_pong(dice, epoch)),
         2..6 => {

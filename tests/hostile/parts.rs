@@ -100,6 +100,7 @@ fn part(me: &NodeId, view: View) -> Part {
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let first = View {
+            recovery: None,
             cluster: ClusterId(1),
             epoch: Epoch(1),
             members: (0..3).map(|n| member(&id(n, 1))).collect(),

@@ -45,6 +45,7 @@ pub static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| {
         .collect();
     members.sort();
     let everybody = View {
+        recovery: None,
         cluster: MAIN,
         epoch: Epoch(1),
         members,
@@ -123,6 +124,7 @@ impl Membership {
         let mut leaving: Vec<NodeId> = iter(self.leaving).map(id).collect();
         leaving.sort();
         View {
+            recovery: None,
             cluster: MAIN,
             epoch: Epoch(u64::from(epoch)),
             members,

@@ -143,7 +143,7 @@ impl Cluster {
                 self.tell_parts(p, &Input::Install { view, left });
                 self.wake_watcher(p);
             }
-            members::Effect::Lease { .. } => {}
+            members::Effect::Lease { .. } | members::Effect::Disk(_) => {}
             members::Effect::Remember(memory) => {
                 self.files.insert(process.place, memory);
             }

@@ -33,7 +33,9 @@ pub fn input(input: &Input) -> Option<String> {
         Input::Rest { key, .. } => format!("server {key:?} may rest"),
         Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
         Input::Dissolve { me, .. } => format!("go on as {me}"),
+        Input::Restore(_) => "takes the records of its disk".to_owned(),
         Input::Locate { .. }
+        | Input::Purged(_)
         | Input::List { .. }
         | Input::Cancel { .. }
         | Input::AnsweredEarly { .. }

@@ -64,6 +64,8 @@ impl Cfg {
                     w.note(&msg);
                     w.send(&me, &to, false, Item::Control(msg));
                 }
+                // These nodes have no folders.
+                members::Effect::Disk(_) => {}
                 members::Effect::Install(view) => {
                     w.decided(&view);
                     w.post(&me, true, Item::Install(view));

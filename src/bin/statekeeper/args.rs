@@ -159,6 +159,26 @@ pub(crate) struct Args {
     #[arg(long, env = "STATEKEEPER_NO_GUARDIAN", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_guardian: bool,
 
+    /// No copy on disk: when all nodes have stopped, all players are gone. Without this, each node writes what it holds into its data
+    /// folder, at most a second late
+    #[arg(long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_disk: bool,
+
+    /// With --cluster: keep the players on disk for the next time, and go on with those of the last time. Without this, such a cluster
+    /// begins empty, and has no disks
+    #[arg(long, conflicts_with = "remsh")]
+    pub(crate) keep: bool,
+
+    /// How many bytes the records on disk may take, at least 1 MiB; at this limit the node goes on without its disk, and says so
+    /// [default: 32 GiB]
+    #[arg(long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
+        value_parser = |text: &str| number::<u64>(text, 1 << 20..=u64::MAX))]
+    pub(crate) disk_max: Option<u64>,
+
+    /// Answer rewards and deletions only when they are on disk, so that no power cut takes them back; each waits for a sync of all disks
+    #[arg(long, env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) sure: bool,
+
     /// No file for the player and the request of a crash; without it, 'replay' cannot make the crash happen again
     #[arg(long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
@@ -344,6 +364,14 @@ impl Args {
             let why = "--eval needs --remsh NODE_NAME: it has a node that runs already carry out a command";
             return Err(definition().error(ErrorKind::MissingRequiredArgument, why));
         }
+        if (args.keep || args.sure)
+            && args.remsh.is_none()
+            && args.task.is_none()
+            && !args.has_disk()
+        {
+            let why = "--keep and --sure need a disk: leave out --no-disk, and give --cluster with --keep";
+            return Err(definition().error(ErrorKind::ArgumentConflict, why));
+        }
         Ok(args)
     }
 
@@ -354,6 +382,12 @@ impl Args {
             .zone(self.zone.clone().unwrap_or_default());
         if let Some(addr) = &self.advertise {
             builder = builder.advertise(addr);
+        }
+        if self.has_disk() {
+            builder = builder.disk();
+        }
+        if let Some(bytes) = self.disk_max {
+            builder = builder.disk_max(bytes);
         }
         builder
     }
@@ -384,9 +418,13 @@ impl Args {
         config
     }
 
-    /// Whether the node is one of `--cluster`: it looks for no earlier cluster, and nobody waits for it when it has left.
+    /// Whether the node is one of `--cluster` without `--keep`: it looks for no earlier cluster, and nobody waits for it when it has left.
     pub(crate) const fn begins_anew(&self) -> bool {
-        self.cluster.is_some() || self.tied
+        (self.cluster.is_some() || self.tied) && !self.keep
+    }
+
+    const fn has_disk(&self) -> bool {
+        !self.no_disk && !self.begins_anew()
     }
 
     /// The command line of a node of `--cluster` that is to be like this one.
@@ -405,6 +443,9 @@ impl Args {
         }
         if let Some(threads) = self.threads {
             option("--threads", threads.to_string().into());
+        }
+        if let Some(bytes) = self.disk_max {
+            option("--disk-max", bytes.to_string().into());
         }
         for (name, value) in [
             ("--backups", self.backups as u64),
@@ -427,6 +468,8 @@ impl Args {
             ("--no-guardian", self.no_guardian),
             ("--no-crash-files", self.no_crash_files),
             ("--share-actors", self.share_actors),
+            ("--keep", self.keep),
+            ("--sure", self.sure),
         ] {
             if given {
                 line.push(flag.into());

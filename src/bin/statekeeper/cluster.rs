@@ -258,12 +258,18 @@ pub(crate) fn untied() -> oneshot::Receiver<bool> {
 /// The options that a cluster was given, for a node of it that is started by hand.
 fn options_of(mut arguments: impl Iterator<Item = String>) -> String {
     let mut options = String::new();
+    let mut has_disk = false;
     while let Some(argument) = arguments.next() {
         match &*argument {
             "--cluster" => drop(arguments.next()),
             _ if argument.starts_with("--cluster=") => {}
+            "--keep" => has_disk = true,
+            "--no-disk" => {}
             _ => options.extend([" ", &argument]),
         }
+    }
+    if !has_disk {
+        options.push_str(" --no-disk");
     }
     options
 }

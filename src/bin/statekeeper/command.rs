@@ -98,6 +98,10 @@ pub(crate) enum Command {
     },
     /// Go on although something may be lost.
     AcceptLoss,
+    /// Waits until all copies are in place, and on disk.
+    WaitSafe,
+    /// Stops all members together.
+    StopAll,
     /// Leave the cluster, and end.
     Leave,
     /// Explain all commands, or one.
@@ -292,6 +296,8 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             nodes: arguments.iter().map(text).collect(),
         }),
         (Verb::AcceptLoss, []) => Some(Command::AcceptLoss),
+        (Verb::WaitSafe, []) => Some(Command::WaitSafe),
+        (Verb::StopAll, []) => Some(Command::StopAll),
         (Verb::Leave, []) => Some(Command::Leave),
         (Verb::Help, []) => Some(Command::Help(None)),
         (Verb::Help, [topic]) => Verb::named(&topic.text).map(|verb| Command::Help(Some(verb))),
@@ -312,6 +318,8 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             | Verb::Import
             | Verb::Forget
             | Verb::AcceptLoss
+            | Verb::WaitSafe
+            | Verb::StopAll
             | Verb::Leave
             | Verb::Help
             | Verb::Quit,

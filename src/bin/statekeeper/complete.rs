@@ -104,6 +104,8 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
             | Verb::Export
             | Verb::Import
             | Verb::AcceptLoss
+            | Verb::WaitSafe
+            | Verb::StopAll
             | Verb::Leave
             | Verb::Help
             | Verb::Quit,

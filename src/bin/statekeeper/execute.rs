@@ -88,12 +88,8 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
                 .map_err(|error| or_node(node, &player, error)),
             Err(failure) => Err(render::call_error(&failure)),
         },
-        Command::View => Ok(render::lines(&node.view())),
-        Command::Counters => Ok(render::counters(
-            node.server_count(),
-            node.waiting_bytes(),
-            &node.counters(),
-        )),
+        Command::View => of_every_node(node, "view").await,
+        Command::Counters => of_every_node(node, "counters").await.map(render::counters),
         Command::Kill { player } => match players::kill(node, &player).await {
             Ok(killed) => render::killed(&player, killed)
                 .and_then(one)
@@ -119,12 +115,20 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
             Ok(()) => one("ok".to_owned()),
             Err(failure) => Err(render::error(&failure)),
         },
+        Command::WaitSafe => of_every_node(node, "wait_safe").await,
+        Command::StopAll => of_every_node(node, "stop_all").await,
         Command::Help(None) => Ok(render::help()),
         Command::Help(Some(verb)) => Ok(render::help_on(verb)),
         Command::Leave => render::left(node.leave_for_good().await).and_then(one),
         // The shell ends itself.
         Command::Quit => Ok(Vec::new()),
     }
+}
+
+/// Carries out a command that the nodes of all programs have.
+async fn of_every_node(node: &Node, command: &str) -> Answer {
+    let (line, person) = (command.to_owned(), false);
+    Box::pin(node.answer(Question::Run { line, person })).await
 }
 
 /// The id of what a person changes, who cannot know in advance that a retry will be needed.

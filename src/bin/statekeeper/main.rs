@@ -82,6 +82,8 @@ enum Leave {
     ForGood,
     /// For good, and all other members at the same time: nobody is left to miss anything.
     Together,
+    /// All members at the same time, and their disks keep everything.
+    AllForNow,
 }
 
 fn main() -> ExitCode {
@@ -226,11 +228,13 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         together = children.are_all_of(&node.view().members, node.name());
     }
     let leave = match (together, ended.for_good || args.begins_anew()) {
+        (true, _) if args.keep => Leave::AllForNow,
         (true, _) => Leave::Together,
         (false, true) => Leave::ForGood,
         (false, false) => Leave::ForNow,
     };
     let patience = match (args.tied, together, &children) {
+        _ if leave == Leave::AllForNow => END_MAX - cluster::CHILD_END_MAX,
         (true, _, _) => cluster::LEAVE_MAX,
         (false, true, _) => LEAVE_TOGETHER_MAX,
         (false, false, Some(_)) => END_MAX - cluster::CHILD_END_MAX,
@@ -269,6 +273,15 @@ async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
         Ok(defect) => builder.plant(defect.parse().context("STATEKEEPER_DEFECT")?),
         Err(_) => builder,
     };
+    #[cfg(debug_assertions)]
+    let builder = match std::env::var("STATEKEEPER_POWER_CUTS").map(|ms| ms.parse()) {
+        // The value is for how many milliseconds the node waits for a folder if the others have everything.
+        Ok(ms) => builder
+            .play_power_cuts()
+            .wait_for_folders(Duration::from_millis(ms.context("STATEKEEPER_POWER_CUTS")?)),
+        Err(_) => builder,
+    };
+    players::set_sure(args.sure);
     let node = builder.start().await?;
     #[cfg(debug_assertions)]
     if std::env::var_os("STATEKEEPER_BREAKS_DOWN").is_some() {
@@ -350,12 +363,18 @@ async fn end(
     ended: Ended,
 ) -> bool {
     let deadline = Instant::now() + END_MAX;
-    if let (Some(children), Leave::Together) = (&children, leave) {
+    let together = matches!(leave, Leave::Together | Leave::AllForNow);
+    if let Some(children) = children.as_ref().filter(|_| together) {
         children.mute();
     }
     let leaving = async {
         match leave {
             Leave::ForNow => node.leave().await,
+            Leave::AllForNow => {
+                // If a disk takes nothing, the nodes stop all the same, and its log has said so.
+                let _ = node.stop_all().await;
+                node.leave().await
+            }
             Leave::ForGood | Leave::Together => node.leave_for_good().await,
         }
     };
@@ -381,7 +400,7 @@ async fn end(
         let _ = shell::tell(&left.clone().map(|line| vec![line]));
     }
     if let Some(children) = children {
-        children.end(leave == Leave::Together, deadline).await;
+        children.end(together, deadline).await;
     }
     left.is_ok()
 }

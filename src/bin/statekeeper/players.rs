@@ -4,11 +4,12 @@
 use std::collections::BinaryHeap;
 use std::fmt;
 use std::num::IntErrorKind;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, LocalServer, Node, ReplyTo, Whereis,
+    Answer, BoxError, CallError, Context, GenServer, LocalServer, Node, ReplyTo, Server, Whereis,
 };
 use tokio::sync::Mutex;
 
@@ -122,6 +123,26 @@ fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
     Ok(state.points)
 }
 
+/// Whether changes are answered only when they are on disk.
+static IS_SURE: AtomicBool = AtomicBool::new(false);
+
+/// Sets for the whole process whether rewards and deletions are answered only when they are on disk.
+pub(crate) fn set_sure(is_sure: bool) {
+    IS_SURE.store(is_sure, Relaxed);
+}
+
+/// The handle for a change of a player.
+fn to_change(node: &Node, player: &str, id: Option<u128>) -> Server<Player> {
+    let mut player = node.server::<Player>(player);
+    if let Some(id) = id {
+        player = player.with_id(id);
+    }
+    match IS_SURE.load(Relaxed) {
+        true => player.sure(),
+        false => player,
+    }
+}
+
 /// Adds to a player's points, wherever the player is, and creates it here if it does not exist. Returns the new total. A retry
 /// with the same id, also on another node, is not carried out twice.
 pub(crate) async fn reward_player(
@@ -130,10 +151,7 @@ pub(crate) async fn reward_player(
     amount: &str,
     id: Option<u128>,
 ) -> Result<Result<i64, Refused>, CallError> {
-    let mut player = node.server::<Player>(player);
-    if let Some(id) = id {
-        player = player.with_id(id);
-    }
+    let player = to_change(node, player, id);
     player.call(|to| Call::Reward(amount.to_owned(), to)).await
 }
 
@@ -193,10 +211,7 @@ pub(crate) async fn whereis(node: &Node, player: &str) -> Result<Option<Whereis>
 
 /// Deletes a player, wherever it is; false if there is no such player. A retry with the same id deletes no player that came later.
 pub(crate) async fn delete(node: &Node, player: &str, id: Option<u128>) -> Result<bool, CallError> {
-    match id {
-        Some(id) => node.server::<Player>(player).with_id(id).delete().await,
-        None => node.delete::<Player>(player).await,
-    }
+    to_change(node, player, id).delete().await
 }
 
 /// Kills a player's actor if it lives on this node, to watch the restart; false if it does not.

@@ -229,15 +229,13 @@ pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
         .collect()
 }
 
-/// The number of players, the bytes that wait, and the network's counters, one `name: value` per line.
-pub(crate) fn counters(players: usize, waiting_bytes: usize, counters: &Counters) -> Vec<String> {
-    let waiting = [
-        format!("players: {players}"),
-        format!("waiting_bytes: {waiting_bytes}"),
-    ];
-    let waiting = waiting.into_iter();
-    let counted = counters.named().map(|(name, n)| format!("{name}: {n}"));
-    waiting.chain(counted).collect()
+/// The counters that every node has, one `name: value` per line. Here the servers are called players.
+pub(crate) fn counters(of_node: Vec<String>) -> Vec<String> {
+    let renamed = |line: String| match line.strip_prefix("actors: ") {
+        Some(count) => format!("players: {count}"),
+        None => line,
+    };
+    of_node.into_iter().map(renamed).collect()
 }
 
 /// All commands, one line each, for a terminal of [`WIDTH`].
@@ -502,9 +500,8 @@ mod tests {
 
     #[test]
     fn counters_have_their_names() {
-        let lines = counters(5, 7, &Counters::default());
-        assert_eq!(lines[..2], ["players: 5", "waiting_bytes: 7"]);
-        assert!(lines.contains(&"implausible: 0".to_owned()));
+        let lines = counters(["actors: 5", "waiting_bytes: 7"].map(str::to_owned).into());
+        assert_eq!(lines, ["players: 5", "waiting_bytes: 7"]);
     }
 
     #[test]

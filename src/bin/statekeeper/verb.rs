@@ -35,6 +35,10 @@ pub(crate) enum Verb {
     Forget,
     /// See [`Command::AcceptLoss`](crate::command::Command::AcceptLoss).
     AcceptLoss,
+    /// See [`Command::WaitSafe`](crate::command::Command::WaitSafe).
+    WaitSafe,
+    /// See [`Command::StopAll`](crate::command::Command::StopAll).
+    StopAll,
     /// See [`Command::Leave`](crate::command::Command::Leave).
     Leave,
     /// See [`Command::Help`](crate::command::Command::Help).
@@ -71,7 +75,7 @@ impl Entry {
 
 impl Verb {
     /// All commands, in the order of `help`.
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Connect,
         Self::Ping,
         Self::Nodes,
@@ -88,6 +92,8 @@ impl Verb {
         Self::Import,
         Self::Forget,
         Self::AcceptLoss,
+        Self::WaitSafe,
+        Self::StopAll,
         Self::Leave,
         Self::Help,
         Self::Quit,
@@ -174,7 +180,7 @@ impl Verb {
                 erlang: "counters().",
                 example: "counters",
                 about: "shows players, what waits and was refused",
-                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, and what its network counted since it started. In a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
             },
             Self::Kill => Entry {
                 name: "kill",
@@ -214,7 +220,7 @@ impl Verb {
                 erlang: "forget('app_node3@host').",
                 example: "forget app_node3",
                 about: "vouches that nodes are gone for good",
-                details: "Vouches that nodes are gone for good, so that nobody waits for them. What only they had is lost.",
+                details: "Vouches that nodes are gone for good, so that nobody waits for them, nor for their folders. What only they had is lost.",
             },
             Self::AcceptLoss => Entry {
                 name: "accept_loss",
@@ -223,6 +229,24 @@ impl Verb {
                 example: "accept_loss",
                 about: "goes on although something may be lost",
                 details: "Goes on where nodes refuse since something may be lost (--on-possible-loss refuse).",
+            },
+            Self::WaitSafe => Entry {
+                name: "wait_safe",
+                arguments: "",
+                erlang: "wait_safe().",
+                example: "wait_safe",
+                about: "waits until the next node may stop",
+                details: "Ends when this node serves, and all copies are in place and on disk. In a rolling restart, run it on the \
+                          node that was started last. After a minute it fails, and says what is missing.",
+            },
+            Self::StopAll => Entry {
+                name: "stop_all",
+                arguments: "",
+                erlang: "stop_all().",
+                example: "stop_all",
+                about: "stops the whole cluster, losing nothing",
+                details: "All members write everything to their disks, and end. When all are started again, they go on from there. \
+                          If a member has no disk, or one that takes nothing, no node stops.",
             },
             Self::Leave => Entry {
                 name: "leave",
@@ -271,6 +295,8 @@ impl Verb {
             | Self::Import
             | Self::Forget
             | Self::AcceptLoss
+            | Self::WaitSafe
+            | Self::StopAll
             | Self::Leave
             | Self::Quit => false,
         }

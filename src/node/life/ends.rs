@@ -4,10 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::super::platform::Platform;
+use super::disk::stop_together;
 use crate::actors::journal::TARGET;
 use crate::actors::shared::Shared;
 use crate::actors::terms::options;
 use crate::config::Config;
+use crate::disk::Limit;
 use crate::error::Stopped;
 use crate::log::{info, warn};
 use crate::net::registry::Claim;
@@ -41,6 +43,10 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
     match why {
         // The reason is in the log.
         Stopped::Failed(_) => {}
+        Stopped::Left(Ok(())) if stop_together(shared) => {
+            info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
+        }
+        Stopped::Left(Err(_)) if stop_together(shared) => {}
         Stopped::Left(Ok(())) if others.is_empty() => {
             info!(target: TARGET, %node, "this node has left; no other one was there to hand over to");
         }
@@ -79,6 +85,9 @@ fn in_force(config: &Config, platform: &Platform) -> String {
     if config.guardian.is_none() {
         texts.push("--no-guardian".to_owned());
     }
+    if !platform.disk.is_on {
+        texts.push("--no-disk".to_owned());
+    }
     texts.join(" ")
 }
 
@@ -86,10 +95,12 @@ fn in_force(config: &Config, platform: &Platform) -> String {
 fn told(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     let begin_with = Some(platform.begin_with).filter(|nodes| *nodes > 0);
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
+    let limit = Some(platform.disk.limit).filter(|limit| *limit != Limit::DEFAULT);
     let options = [
         ("--begin-with", begin_with.map(|nodes| nodes.to_string())),
         ("--advertise", platform.advertise.clone()),
         ("--zone", zone.cloned()),
+        ("--disk-max", limit.map(|limit| limit.0.to_string())),
     ];
     let given = options.into_iter();
     given.filter_map(|(name, value)| Some((name, value?)))

@@ -97,6 +97,11 @@ impl Layout {
         self.lineage = vec![self.placement.clone()];
     }
 
+    /// Takes all authority from this node, until the barrier is complete.
+    pub(super) fn forget_lineage(&mut self) {
+        self.lineage.clear();
+    }
+
     pub(super) fn me(&self) -> &NodeId {
         &self.me
     }

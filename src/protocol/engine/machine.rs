@@ -1,8 +1,10 @@
 //! [`Engine`] holds the states of all rules, and lends each rule what it may touch. Only this module and its files see the fields.
 //! They decide which rule gets an input, and in which order rules run.
 //!
-//! `steps` takes the inputs, `install` a view, and `receive` the messages. `queries` answers the driver, and `inspect` the tests.
+//! `steps` takes the inputs, `install` a view, and `receive` the messages. `queries` answers the driver, `disk` the cuts,
+//! and `inspect` the tests.
 
+mod disk;
 mod inspect;
 mod install;
 mod queries;
@@ -52,6 +54,8 @@ pub struct Engine {
     patches: Patches,
     rests: Rests,
     leave: Leave,
+    /// The latest epoch before which no disk can bring back a copy.
+    purged: Epoch,
 }
 
 impl Engine {
@@ -76,6 +80,7 @@ impl Engine {
             patches: Patches::new(LARGE_BYTES),
             rests: Rests::default(),
             leave: Leave::default(),
+            purged: Epoch(0),
         }
     }
 

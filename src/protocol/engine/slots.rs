@@ -5,18 +5,21 @@
 //!   ─────────────────────────────────────────────────────────────
 //!   sweep (when a slot meets a new view) ──▶ fit (what the view does to it)
 //!   healing (sends missing copies)    blanks (drops what deleted servers leave)
-//!   inventory (the table, and all counts)
+//!   stock (what the disk brings back)
+//!   inventory (the table, and all counts)     changes (what the disk lacks)
 //! ```
 //!
 //! After an install, a slot may still be that of the old view. So a rule names a slot by a [`Swept`] key, and only [`Slots::touch`]
 //! makes one.
 
 mod blanks;
+mod changes;
 mod fit;
 mod healing;
 mod inventory;
 mod prefetch;
 mod slot;
+mod stock;
 mod sweep;
 
 use std::ops::Deref;
@@ -29,15 +32,17 @@ use super::store::table::{Role, Table, Tagged};
 use super::store::timers::Timers;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
 use blanks::Blanks;
 use healing::{Healer, Healing};
 use inventory::Inventory;
 use sweep::{GiveUp, Sweep, Sweeper};
 
+pub use changes::{CutEnd, Records, Walk};
 pub(super) use inventory::{Owned, Stored};
 pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
+pub use stock::Stock;
 
 /// A key whose slot, if there is one, fits the installed view. It is a borrow, so no rule can keep it for a later step.
 #[derive(Clone, Copy)]
@@ -202,6 +207,42 @@ impl Slots {
         let own = self.inventory.owned(key);
         let own = own.filter(|own| (own.gen_, own.ver) == (gen_, ver));
         own.map(|mut own| own.remember(data)).is_some()
+    }
+}
+
+/// The disk.
+impl Slots {
+    /// Remembers from now on what the disk lacks.
+    pub(super) fn follow_changes(&mut self) {
+        self.inventory.follow_changes();
+    }
+
+    pub(super) fn has_disk(&self) -> bool {
+        self.inventory.changes().is_some()
+    }
+
+    /// Begins a cut. `numbers` are its own, and that of the last cut whose dropped records may go.
+    pub(super) fn begin_cut(&mut self, numbers: (u64, u64), walk: Option<Walk>, off_disk: &[Kind]) {
+        if let Some((changes, table)) = self.inventory.for_cut() {
+            changes.begin(table, numbers, walk, off_disk);
+        }
+    }
+
+    /// Whether the cut of that number has begun, with the slots that are here now.
+    pub(super) fn is_cutting(&self, number: u64) -> bool {
+        let changes = self.inventory.changes();
+        changes.is_some_and(|changes| changes.is_cutting(number))
+    }
+
+    /// Copies the next records of the cut. Returns how it has ended, if nothing is left of it.
+    pub(super) fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
+        let (changes, table) = self.inventory.for_cut()?;
+        changes.copy_next(table, to)
+    }
+
+    /// Takes the records of the disk, just before an install. `give_up` gets all keys that this node owned.
+    pub(super) fn restore(&mut self, stock: Stock, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+        stock.replace(&mut self.inventory, give_up, out);
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) fn leaving(epoch: u64, members: &[&str], leaving: &[&str]) -> View {
     members.sort();
     let leaving = leaving.iter().map(|name| id(name)).collect();
     View {
+        recovery: None,
         cluster: ClusterId(1),
         epoch: Epoch(epoch),
         members,

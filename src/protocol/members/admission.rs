@@ -19,6 +19,7 @@ use super::messages::{Msg, Refusal, Role};
 use super::sound::{LINKS_MAX, VIEW_MAX};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+use crate::protocol::view::View;
 
 /// The most joiners in the queue. Further ones are not queued, and ask again.
 const QUEUE_MAX: usize = 64;
@@ -93,7 +94,7 @@ impl Admission {
         health: &Health,
         refuses_loss: bool,
     ) -> Option<&Member> {
-        let settled = facts.synced || facts.view.active().count() <= 1;
+        let settled = facts.synced || facts.view.active().count() <= 1 || facts.view.waits();
         // A newcomer would not know of a loss that an operator must accept first, and would answer clients.
         if !settled
             || refuses_loss
@@ -102,7 +103,10 @@ impl Admission {
         {
             return None;
         }
-        let next = self.queue.iter().find(|c| c.is_admissible(facts, health));
+        // A node without a folder may be of a release that would answer in a view that waits.
+        let is_welcome = |c: &&Candidate| c.member.folder.is_some() || !facts.view.waits();
+        let mut welcome = self.queue.iter().filter(is_welcome);
+        let next = welcome.find(|c| c.is_admissible(facts, health));
         next.map(|c| &c.member)
     }
 
@@ -137,6 +141,8 @@ impl Candidate {
             .view
             .named(&joiner.id.name)
             .is_none_or(|old| facts.dead.contains(&old.id));
+        // Two members with copies of one folder could not be told apart after a stop of all.
+        let free = free && twin_of(joiner, &facts.view).is_none();
         let reached = self.unmet(facts, health).next().is_none();
         free && facts.links.contains(&joiner.id)
             && (reached || facts.planted.has(Defect::UnmetAdmitted))
@@ -147,6 +153,12 @@ impl Candidate {
         let others = facts.view.ids().filter(|id| **id != facts.me.id);
         others.filter(|id| health.seems_alive(facts, id) && !self.met.contains(id))
     }
+}
+
+/// The member of another name that has the same folder as `joiner`.
+pub(super) fn twin_of<'a>(joiner: &Member, view: &'a View) -> Option<&'a Member> {
+    let is_twin = |it: &&Member| it.folder == joiner.folder && it.id.name != joiner.id.name;
+    joiner.folder.and(view.members.iter().find(is_twin))
 }
 
 fn refusal(

@@ -11,6 +11,7 @@ use super::greetings::Greetings;
 use super::interface::{Effect, Memory};
 use super::messages::{Greeting, Role};
 use super::sound::VIEW_MAX;
+use crate::protocol::disks::Note;
 use crate::protocol::types::{Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -81,6 +82,23 @@ impl Contacts {
             }
         }
         self.latest = memory.latest;
+    }
+
+    /// Learns the last view from this node's folder, unless its last process knew a later one, or another cluster. The file of that
+    /// process is not synced, and belongs to one name.
+    pub(super) fn recall_note(&mut self, now: Millis, note: &Note) {
+        let is_news = |mark: &Mark| {
+            self.latest
+                .is_none_or(|known| known.cluster == mark.cluster && known < *mark)
+        };
+        let Some(mark) = note.mark().filter(is_news) else {
+            return;
+        };
+        self.latest = Some(mark);
+        for seat in note.members() {
+            self.learn(now, &Member::new(seat.life.clone(), seat.addr.clone()));
+            self.fellows.insert(seat.life.name.clone());
+        }
     }
 
     /// Remembers a node by its name. Of two lives it keeps the later one.

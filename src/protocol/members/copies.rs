@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::protocol::site::{self, Site};
 use crate::protocol::types::{Member, NodeId};
-use crate::protocol::view::View;
+use crate::protocol::view::{Restored, View};
 
 /// Members, and where each of them ran.
 type Sites = BTreeMap<NodeId, Option<Site>>;
@@ -36,6 +36,19 @@ impl Copies {
         let others = view.members.iter().filter(|m| m.id != *me);
         // By which rule their copies were placed, this node does not know.
         self.holders = others.map(|member| (member.id.clone(), None)).collect();
+    }
+
+    /// That view goes on from the folders. Some servers have fewer copies if members are missing. A loss has been told once.
+    pub(super) fn restore(&mut self, view: &View, restored: &Restored) {
+        let brings = |id: &NodeId| restored.disks.contains(id) || restored.memories.contains(id);
+        let holders = view.ids().filter(|id| brings(id));
+        // By which rule the copies were placed, this node does not know.
+        self.holders = holders.map(|id| (id.clone(), None)).collect();
+        self.vanished = restored
+            .missing
+            .iter()
+            .map(|id| (id.clone(), None))
+            .collect();
     }
 
     /// Copies keep apart only while all members say where they run: see `placement.rs`.
@@ -73,6 +86,11 @@ impl Copies {
             Some(site::stands(backups, &gone, &all))
         };
         few && !all || machines().unwrap_or(false)
+    }
+
+    /// Whether at least as many members have vanished as `view` has left.
+    pub(super) fn outnumber(&self, view: &View) -> bool {
+        self.vanished.len() >= view.members.len()
     }
 
     /// Who vanished.

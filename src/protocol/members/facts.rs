@@ -32,6 +32,8 @@ pub(super) struct Facts {
     pub(super) terms: InForce,
     pub(super) links: Links,
     pub(super) dead: Dead,
+    /// The cluster of which this node's folder has records. The node must not give them up for another cluster.
+    pub(super) has_records_of: Option<ClusterId>,
     pub(super) planted: Planted,
 }
 
@@ -48,6 +50,7 @@ impl Facts {
             terms: InForce::new(timings, me.terms),
             links: Links::default(),
             dead: Dead::default(),
+            has_records_of: None,
             planted: Planted::NONE,
             me,
         }

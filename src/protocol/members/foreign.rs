@@ -6,7 +6,8 @@
 //!
 //! - A node takes no names, no epochs and no lead from a [foreign](Clusters::is_foreign) node, which belongs to another cluster.
 //! - A node that looks for its cluster joins another one only if nobody of its own is left: each other member of its last view
-//!   is forgotten, does not run, or is in another cluster itself. So nothing that it could have lost is left behind.
+//!   is forgotten, does not run, or is in another cluster itself. So nothing that it could have lost is left behind. A node whose
+//!   folder has records of its cluster joins no other one.
 //! - A node without a cluster of its own joins the cluster that has most of its list. If its list names nobody there, that cluster has
 //!   to want it: an operator has said `connect` there, or the node was a member, and has not left for good.
 //!
@@ -72,7 +73,10 @@ impl Clusters<'_> {
                     .iter()
                     .any(|m| m.id.name == self.facts.me.id.name);
                 let both_look = self.facts.role != Role::Member && greeting.role != Role::Member;
-                !(both_look && knows_it && knows_me) || self.is_alive(theirs)
+                let its_folder = greeting.folder.as_ref();
+                let has_records =
+                    self.has_records() || its_folder.is_some_and(|it| it.has_records_of(theirs));
+                !(both_look && knows_it && knows_me) || has_records || self.is_alive(theirs)
             }
             None => match &greeting.view {
                 Some(view) => !self.is_wanted_in(id, greeting, view),
@@ -177,7 +181,12 @@ impl Clusters<'_> {
                 || other.is_some_and(|view| view.named(name).is_some())
                 || greetings.any(|(_, greeting)| without_data(greeting))
         };
-        self.contacts.fellows().iter().all(|name| is_gone(&name))
+        !self.has_records() && self.contacts.fellows().iter().all(|name| is_gone(&name))
+    }
+
+    /// Whether this node's folder has records of its own cluster.
+    fn has_records(&self) -> bool {
+        self.own_cluster().is_some() && self.own_cluster() == self.facts.has_records_of
     }
 
     /// Whether this node belongs in that view: its list names a member, or it names nobody, or there was a `connect`, or the members

@@ -149,9 +149,9 @@ impl Greetings {
 }
 
 /// The nodes to greet: all linked nodes that share no view with this one. The `unmet` members are greeted as well: a candidate has
-/// not met them, and they have to learn its name.
+/// not met them, and they have to learn its name. In a view that waits for folders, all members are.
 pub(super) fn audience(facts: &Facts, health: &Health, unmet: &BTreeSet<&NodeId>) -> Vec<NodeId> {
-    let is_greeted = |id: &&NodeId| !health.watches(id) || unmet.contains(id);
+    let is_greeted = |id: &&NodeId| !health.watches(id) || unmet.contains(id) || facts.view.waits();
     facts.links.ids().filter(is_greeted).cloned().collect()
 }
 

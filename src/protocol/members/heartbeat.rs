@@ -10,6 +10,7 @@ use super::facts::Facts;
 use super::health::Health;
 use super::interface::{Effect, send};
 use super::messages::{Msg, Pong};
+use crate::protocol::disks::Disks;
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{Millis, NodeId};
 
@@ -64,6 +65,7 @@ pub(super) struct Pinger<'a> {
     pub(super) lease: &'a mut Lease,
     pub(super) facts: &'a Facts,
     pub(super) health: &'a Health,
+    pub(super) disks: &'a mut Disks,
 }
 
 impl Pinger<'_> {
@@ -124,6 +126,7 @@ impl Pinger<'_> {
                 unheard,
                 pong: owed.map(|sent| Pong { epoch, sent }),
                 can_wait: self.lease.can_wait(sent, to),
+                disk: self.disks.progress_for(sent, to).map(Box::new),
             },
         ));
     }

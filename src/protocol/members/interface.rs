@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::messages::Msg;
+use crate::protocol::disks::{self, Absence};
 use crate::protocol::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -91,6 +92,8 @@ pub enum Input {
     },
     /// The other nodes that this machine knows of. Needed while [`Members::looks_around`](super::Members::looks_around) is true.
     Neighbours(Vec<Neighbour>),
+    /// An input for the rules of the disks.
+    Disk(disks::Input),
 }
 
 /// An action that the machine wants its driver to carry out.
@@ -105,6 +108,8 @@ pub enum Effect {
     },
     /// Write this down for the next process of this node, before the effects that follow are carried out.
     Remember(Memory),
+    /// An effect of the rules of the disks.
+    Disk(disks::Effect),
     /// Install this view in the data plane.
     Install(View),
     /// This node may answer clients until that time, by its own clock. Sent whenever the time changes.
@@ -212,6 +217,17 @@ pub enum Status {
     Suspended,
     /// It hands over and then stops.
     Leaving,
+}
+
+/// Why a node waits for another one because of a folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wait {
+    /// The folder that the other node had is missing.
+    Absent(Absence),
+    /// The other node reads its folder.
+    Reads,
+    /// The other node is a member, and has a copy of this node's folder.
+    HasSameFolder,
 }
 
 /// The part of a node's knowledge that outlives its process, so that the next one finds the cluster again.

@@ -55,6 +55,10 @@ impl Leave {
     /// Whether this node goes now: its leave needs no further agreement, or cannot have one.
     pub(super) fn poll(&mut self, facts: &Facts, prospects: &Prospects) -> bool {
         let (view, now) = (&facts.view, facts.now);
+        // No copies move in a view that waits for folders. The folder of this node keeps what it has.
+        if view.waits() {
+            return true;
+        }
         if view.members.len() == 1 {
             // The last member hands its data over to a node that has just asked to be admitted, if there is one.
             return !prospects.has_joiner && !self.expects_successor(facts, prospects);

@@ -15,7 +15,7 @@ use super::interface::{Effect, Failure, send};
 use super::messages::Msg;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
-use crate::protocol::view::View;
+use crate::protocol::view::{Restored, View};
 
 /// At this limit, the node forgets the oldest reported loss.
 const LOSSES_MAX: usize = 16;
@@ -39,6 +39,10 @@ pub(super) struct Losses {
 pub(super) enum Toll {
     /// This node gives up a cluster of itself alone for another one, and loses nothing.
     Joined,
+    /// The view waits for folders, which will tell.
+    Deferred,
+    /// The view goes on from the folders.
+    Restored(Restored),
     /// The view follows the one before.
     Continued {
         /// The members that count as lost.
@@ -104,6 +108,11 @@ impl Losses {
         if next.cluster != facts.view.cluster {
             return Toll::Joined;
         }
+        match next.restored() {
+            _ if next.waits() => return Toll::Deferred,
+            Some(restored) if facts.view.waits() => return Toll::Restored(restored.clone()),
+            Some(_) | None => {}
+        }
         let after_loss = next.epoch.is_after_loss(facts.view.epoch);
         let left_well = |id: &NodeId| match after_loss {
             true => self.parted.contains(id),
@@ -117,10 +126,39 @@ impl Losses {
         }
     }
 
+    /// Makes a view that this node wishes for wait for folders, if it may lose something that these have: if the terms refuse such a
+    /// loss, or no majority is left. The proposer decides that, since no request must run in between.
+    pub(super) fn judge(&self, facts: &Facts, health: &Health, next: View) -> View {
+        let has_any_folder = next.members.iter().any(|member| member.folder.is_some());
+        let toll = has_any_folder.then(|| self.toll_of(facts, health, &next));
+        let Some(Toll::Continued {
+            vanished,
+            after_loss,
+        }) = toll
+        else {
+            return next;
+        };
+        let mut copies = self.copies.clone();
+        copies.vanish(&vanished, &next);
+        let after_loss = self.may_have_served(&next, &vanished, after_loss);
+        if vanished.is_empty() || copies.stand(facts.terms.backups(), &next) && !after_loss {
+            return next;
+        }
+        let is_minority =
+            (after_loss || copies.outnumber(&next)) && !facts.planted.has(Defect::SurvivorsGoOn);
+        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
+        match next.has_folders() && (refuses || is_minority) {
+            true => next.waiting(),
+            false => next.after_loss(),
+        }
+    }
+
     /// Books the toll of the view just installed, and reports a possible loss.
     pub(super) fn install(&mut self, facts: &Facts, toll: Toll, out: &mut Vec<Effect>) {
         match toll {
             Toll::Joined => self.copies.join(&facts.view, &facts.me.id),
+            Toll::Deferred => {}
+            Toll::Restored(restored) => self.restore(facts, &restored, out),
             Toll::Continued {
                 vanished,
                 after_loss,
@@ -201,9 +239,6 @@ impl Losses {
 
     /// Reports a possible loss. There are two cases: all holders of a copy may have vanished since the last complete barrier,
     /// or less than a majority goes on, and the others may have served without it.
-    ///
-    /// The others can have served only if half of the members vanished, or more. With fewer, they needed the vote of a node that
-    /// handed over for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
     fn report(
         &mut self,
         facts: &Facts,
@@ -211,25 +246,47 @@ impl Losses {
         after_loss: bool,
         out: &mut Vec<Effect>,
     ) {
-        let parted = self.parted.iter().filter(|id| !facts.view.contains(id));
-        let before = facts.view.members.len() + vanished.len() + parted.count();
-        let after_loss = after_loss && 2 * vanished.len() >= before;
-
+        let view = &facts.view;
+        let after_loss = self.may_have_served(view, vanished, after_loss);
+        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
+        // Then the view would wait, unless its proposer knew of a barrier that this node has not heard of.
+        let is_judged = refuses && view.has_folders();
         if vanished.is_empty()
-            || self.copies.stand(facts.terms.backups(), &facts.view) && !after_loss
+            || is_judged
+            || self.copies.stand(facts.terms.backups(), view) && !after_loss
         {
             return;
         }
-        let nodes: Vec<NodeId> = self.copies.vanished().cloned().collect();
-        let epoch = facts.view.epoch;
+        let untold = after_loss && facts.planted.has(Defect::LossUntold);
+        if refuses && !untold {
+            self.refusing = Some(view.epoch);
+        }
+        self.tell(view.epoch, self.copies.vanished().cloned().collect(), out);
+    }
+
+    /// Whether the `vanished` may have served without the members of `next`, who go on without a majority if `after_loss`.
+    ///
+    /// They can have served only if they were half of the members, or more. With fewer, they needed the vote of a node that
+    /// handed over for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
+    fn may_have_served(&self, next: &View, vanished: &[Member], after_loss: bool) -> bool {
+        let parted = self.parted.iter().filter(|id| !next.contains(id));
+        let before = next.members.len() + vanished.len() + parted.count();
+        after_loss && 2 * vanished.len() >= before
+    }
+
+    /// Counts copies anew in a view that goes on from the folders. An operator has accepted its loss already, if the terms want that.
+    fn restore(&mut self, facts: &Facts, restored: &Restored, out: &mut Vec<Effect>) {
+        self.copies.restore(&facts.view, restored);
+        if restored.is_lossy {
+            self.tell(restored.epoch, restored.missing.clone(), out);
+        }
+    }
+
+    fn tell(&mut self, epoch: Epoch, nodes: Vec<NodeId>, out: &mut Vec<Effect>) {
         if self.reports.len() == LOSSES_MAX {
             self.reports.remove(0);
         }
         self.reports.push((epoch, nodes.clone()));
-        let untold = after_loss && facts.planted.has(Defect::LossUntold);
-        if facts.terms.on_possible_loss() == OnPossibleLoss::Refuse && !untold {
-            self.refusing = Some(epoch);
-        }
         out.push(Effect::PossibleLoss { epoch, nodes });
     }
 }

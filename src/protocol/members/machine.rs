@@ -1,8 +1,8 @@
 //! Holds the state of all rules, and lends each rule what it may touch.
 //!
 //! Only this file and its folder see the whole of [`Members`]. They call the rules in order, and carry out their decisions: `inputs`
-//! passes each input on, `views` leads from a wish to an install, `life` from the start of a life to its end, and `report` answers
-//! the driver's questions.
+//! passes each input on, `views` leads from a wish to an install, `life` from the start of a life to its end, `folders` drives
+//! the disks, and `report` answers the driver's questions.
 
 use super::admission::Admission;
 use super::connect::Connects;
@@ -20,16 +20,19 @@ use super::interface::Memory;
 use super::leave::Leave;
 use super::loss::Losses;
 use super::news::Outvoted;
+use super::restore::{Folders, Restore};
 use super::serving::Serving;
 use super::terms::{InForce, Timings};
 use super::turn::Turn;
 use super::vote::Vote;
 use super::wish::Wishes;
 use crate::protocol::defect::Planted;
+use crate::protocol::disks::{Disks, Folder};
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{ClusterId, Member, Millis, OnPossibleLoss, Terms};
 use crate::protocol::view::View;
 
+mod folders;
 mod inputs;
 mod life;
 mod report;
@@ -64,6 +67,8 @@ pub struct Members {
     connects: Connects,
     forgets: Forgets,
     leave: Option<Leave>,
+    disks: Disks,
+    restore: Restore,
     /// Whether this node has said farewell. It handles no input after that.
     stopped: bool,
 }
@@ -91,6 +96,25 @@ impl Members {
     #[must_use]
     pub fn with_memory(mut self, memory: &Memory) -> Self {
         self.contacts.recall(self.facts.now, memory);
+        self
+    }
+
+    /// Gives this node a folder. This follows [`with_memory`](Self::with_memory): the folder names the cluster if the memory does not.
+    #[must_use]
+    pub fn with_folder(mut self, folder: Folder) -> Self {
+        let facts = &mut self.facts;
+        facts.me.folder = Some(folder.id);
+        facts.view = View::alone(facts.view.cluster, facts.me.clone());
+        self.contacts.recall_note(facts.now, folder.note());
+        self.disks = Disks::new(Some(folder), facts.planted);
+        self.note_records();
+        self
+    }
+
+    /// Sets for how long this node waits for a folder if the others have everything.
+    #[must_use]
+    pub fn with_patience(mut self, patience: Millis) -> Self {
+        self.restore.set_patience(patience);
         self
     }
 
@@ -124,6 +148,7 @@ impl Members {
         self.facts.planted = planted.into();
         self.vote.plant(self.facts.planted);
         self.lease.plant(self.facts.planted);
+        self.disks.plant(self.facts.planted);
     }
 
     /// A life that knows nobody.
@@ -151,6 +176,8 @@ impl Members {
             connects: Connects::default(),
             forgets: Forgets::default(),
             leave: None,
+            disks: Disks::new(None, facts.planted),
+            restore: Restore::default(),
             stopped: false,
             facts,
         }
@@ -162,6 +189,16 @@ impl Members {
             lease: &mut self.lease,
             facts: &self.facts,
             health: &self.health,
+            disks: &mut self.disks,
+        }
+    }
+
+    fn folders(&self) -> Folders<'_> {
+        Folders {
+            facts: &self.facts,
+            contacts: &self.contacts,
+            greetings: &self.greetings,
+            own: self.disks.folder(),
         }
     }
 

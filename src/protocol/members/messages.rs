@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::agreement;
+use crate::protocol::disks::{Folder, Progress};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -22,6 +23,9 @@ pub enum Msg {
         pong: Option<Pong>,
         /// Whether the answer can wait for the receiver's own next ping.
         can_wait: bool,
+        /// How far the sender's disk is, if any member has one.
+        #[serde(default, skip_serializing_if = "growing::is_default")]
+        disk: Option<Box<Progress>>,
     },
     /// The answer to a ping that cannot wait.
     Pong(Pong),
@@ -138,4 +142,10 @@ pub struct Greeting {
     /// The names that an operator has given to the sender. A node of release 0.2.0 does not say which ones these are.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub listed: Option<Vec<NodeName>>,
+    /// The sender's folder, unless the sender is in a view that does not wait for folders.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub folder: Option<Box<Folder>>,
+    /// The lives whose folders nobody waits for.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub unawaited: Vec<NodeId>,
 }

@@ -61,6 +61,29 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
             "lists {stranger} as leaving; expected one of its members"
         ));
     }
+    let restored = view.restored();
+    if let Some(after) = restored
+        .map(|it| it.epoch)
+        .max(Some(view.lost_at()))
+        .filter(|it| *it > epoch)
+    {
+        return wrong(format!(
+            "tells of a loss in epoch {after}; expected one that has begun"
+        ));
+    }
+    let lists = restored
+        .into_iter()
+        .flat_map(|it| [&it.disks, &it.memories, &it.missing]);
+    let types = view.members.iter().map(|member| member.off_disk.len());
+    if let Some(count) = lists
+        .map(Vec::len)
+        .chain(types)
+        .find(|count| *count > LINKS_MAX)
+    {
+        return wrong(format!(
+            "has a list of {count} about disks; expected at most {LINKS_MAX}"
+        ));
+    }
     view.ids().try_for_each(|id| check_life("a view", id))
 }
 
@@ -99,11 +122,22 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
 
 /// Checks the lists, the lives and the view in a greeting.
 pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
+    let folder = greeting.folder.as_deref();
+    let seats = folder.map_or(&[][..], |folder| &folder.note().seats);
+    let last = folder.map(|folder| folder.note().epoch.max(folder.found.generation));
+    if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
+        let most = EPOCH_MAX / 2 - 1;
+        return Err(format!(
+            "a greeting has a folder of epoch {epoch}; expected at most {most}"
+        ));
+    }
     let lists = [
         ("known nodes", greeting.known.len()),
         ("invitations", greeting.seen.len()),
         ("forgotten nodes", greeting.forgotten.len()),
         ("listed nodes", greeting.listed.as_ref().map_or(0, Vec::len)),
+        ("folders that nobody waits for", greeting.unawaited.len()),
+        ("members in its note", seats.len()),
     ];
     if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
         return Err(format!(
@@ -111,7 +145,9 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
         ));
     }
     let known = greeting.known.iter().map(|member| &member.id);
-    let mut lives = known.chain(&greeting.forgotten);
+    let mut lives = known
+        .chain(&greeting.forgotten)
+        .chain(seats.iter().map(|seat| &seat.life));
     lives.try_for_each(|id| check_life("a greeting", id))?;
     greeting.view.as_ref().map_or(Ok(()), check_view)
 }

@@ -3,7 +3,7 @@
 //! Rule: **Next view** (views).
 //!
 //! The most urgent change comes first: evict failed members, drop leavers that have handed over, take over other terms, admit a
-//! joiner, mark this node as leaving, and at last change nothing but the epoch.
+//! joiner, go on from the folders, mark this node as leaving, and at last change nothing but the epoch.
 //!
 //! [`Wishes`] owns what it has to remember during one view. It reads the facts, the health of the members, and the [`Needs`] of the
 //! other rules.
@@ -33,6 +33,8 @@ pub(super) struct Needs<'a> {
     pub(super) has_voted: bool,
     /// The [`epoch_after_loss`], if everybody follows this node, so that it may go on without a majority.
     pub(super) after_loss: Option<Epoch>,
+    /// The view that goes on from the folders, if the installed one waits for nobody any more.
+    pub(super) restored: Option<View>,
 }
 
 /// What has happened in the installed view that bears on the next one.
@@ -79,6 +81,8 @@ impl Wishes {
             in_turn(next)
         } else if needs.joiner.is_some() {
             at_once(view.next(&[], needs.joiner, &[]))
+        } else if needs.restored.is_some() {
+            in_turn(needs.restored.clone()?)
         } else if needs.leaves {
             at_once(view.next(&[], None, std::slice::from_ref(&facts.me.id)))
         } else if needs.has_voted || self.renews && facts.synced {
@@ -99,7 +103,10 @@ impl Wishes {
         let mut dead = out.iter().filter(|id| facts.dead.contains(id));
         let joiner = joiner.filter(|joiner| dead.any(|id| id.name == joiner.id.name));
         // If this turns out to be a loss that an operator must accept, a newcomer would not know of it, and answer clients.
-        let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue;
+        // And it would empty its folder before the other disks have what its last life had.
+        let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
+            && joiner.is_none_or(|joiner| joiner.folder.is_none())
+            && !facts.view.waits();
         Some(facts.view.next(out, joiner.filter(|_| may_join), &[]))
     }
 }

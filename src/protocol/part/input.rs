@@ -5,7 +5,7 @@
 //! Each input comes with a [`Leased`], which names its view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Ran, Request, Selection};
+use super::super::engine::{Ran, Request, Selection, Stock};
 use super::super::types::{ClusterId, Epoch, Key, Kind, NodeId};
 use super::super::view::View;
 use super::backup::LastWords;
@@ -111,6 +111,10 @@ pub enum Input {
 
     /// This view was decided. The nodes in `left` are not in it because they handed over and left.
     Install { view: View, left: Vec<NodeId> },
+    /// The next view goes on from the disks, and this is what the disk of this node has for the part.
+    Restore(Box<Stock>),
+    /// No disk can bring back a copy from before this epoch.
+    Purged(Epoch),
     /// This life of the node is over, and the driver has ended all servers. The part forgets everything, and goes on as `me`.
     Dissolve { me: NodeId, view: View },
     /// All parts of the node have completed the barrier of this epoch, and it is this part's turn to send its suspects.

@@ -25,6 +25,8 @@ pub struct Settings {
     pub blank_ticks: u64,
     /// How long the part waits for the answer to a call of its own.
     pub patience_ticks: u32,
+    /// Whether the node writes what it holds to a disk.
+    pub has_disk: bool,
     /// For checks with few keys: how many places one step of a sweep looks at.
     pub swept_at_once: Option<usize>,
     /// For checks with small states: from how many bytes on a keeper gets only what has changed.
@@ -43,6 +45,7 @@ impl Default for Settings {
             servers_max: usize::MAX,
             blank_ticks: 0,
             patience_ticks: u32::MAX,
+            has_disk: false,
             swept_at_once: None,
             large_from: None,
             planted: Planted::NONE,
@@ -57,6 +60,9 @@ impl Settings {
             .with_bytes_max(self.bytes_max)
             .with_servers_max(self.servers_max)
             .with_blanks_for(self.blank_ticks);
+        if self.has_disk {
+            engine = engine.with_disk();
+        }
         engine.plant(self.planted);
         if let Some(places) = self.swept_at_once {
             engine.sweep_at_once(places);

@@ -60,6 +60,7 @@ impl Nodes {
     pub(super) fn new(port: &Arc<Port>, planted: Planted) -> Self {
         let names = (1..=port.roll(3..6)).map(|number| format!("node{number}"));
         let view = View {
+            recovery: None,
             cluster: ClusterId(1),
             epoch: Epoch(1),
             members: names.map(|name| member(&name, 1)).collect(),

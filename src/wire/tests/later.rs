@@ -177,6 +177,8 @@ fn nobody_adds_so_much_to_a_member_that_views_become_too_long() {
 #[test]
 fn a_node_may_say_what_its_folder_has() {
     let old = Greeting {
+        folder: None,
+        unawaited: Vec::new(),
         serial: 5,
         role: Role::Follows(id("a@h")),
         view: None,

@@ -1,25 +1,40 @@
 //! The order in which the rules learn of a new view.
 
 use super::Engine;
+use crate::protocol::defect::Defect;
 use crate::protocol::engine::barrier::Barrier;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::inquiry::Inquiries;
 use crate::protocol::engine::leave;
+use crate::protocol::engine::slots::Stock;
 use crate::protocol::types::Key;
 use crate::protocol::view::View;
 
 impl Engine {
-    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped.
-    pub(super) fn install(&mut self, leased: bool, view: View, out: &mut dyn Effects) {
-        let Some(change) = self.cx.layout.install(view, self.cx.planted) else {
+    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped. If the view goes on from the disks,
+    /// `stock` has the records of ours.
+    pub(super) fn install(
+        &mut self,
+        leased: bool,
+        view: View,
+        stock: Option<Stock>,
+        out: &mut dyn Effects,
+    ) {
+        let is_purged = self.is_purged();
+        let Some(mut change) = self.cx.layout.install(view, self.cx.planted) else {
             return;
         };
+        if stock.is_some() {
+            // Any disk may bring a later state of any key, so no home has authority, and no copy is known to be in place.
+            self.cx.layout.forget_lineage();
+            (change.is_next, change.growth) = (false, None);
+        }
         if !change.is_same_cluster {
             // Epochs of the old cluster mean nothing in the new one.
             self.parked.take();
         }
         let was_complete = self.cx.barrier.is_complete();
-        self.cx.barrier = Barrier::open(self.is_clean(was_complete && change.is_next));
+        self.cx.barrier = Barrier::open(is_purged && self.is_clean(was_complete && change.is_next));
 
         // What members said in the old view is void.
         self.inquiries = Inquiries::default();
@@ -30,6 +45,9 @@ impl Engine {
         let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
             leave::give_up(&mut self.books, &mut self.wanted, rests, key, own, out);
         };
+        if let Some(stock) = stock {
+            self.slots.restore(stock, &mut give_up, out);
+        }
         self.slots
             .install(&self.cx, change, was_complete, &mut give_up, out);
 
@@ -44,6 +62,13 @@ impl Engine {
                 self.message(leased, &from, epoch, msg, out);
             }
         }
+    }
+
+    /// Whether no disk of this node can bring back a copy from before the installed view: see `disks/settling.rs`.
+    fn is_purged(&self) -> bool {
+        !self.slots.has_disk()
+            || self.purged == self.epoch()
+            || self.cx.planted.has(Defect::BlankBeforeDisks)
     }
 
     /// Whether this node has neither older copies nor requests left of earlier views: see `slots/blanks.rs`. `follows_barrier`:

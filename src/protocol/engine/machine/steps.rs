@@ -59,7 +59,7 @@ impl Engine {
                 self.rests
                     .rest(&self.cx, &mut self.slots, &self.leave, key, gen_, out);
             }
-            Input::Install(view) => self.install(leased, view, out),
+            Input::Install(view) => self.install(leased, view, None, out),
             Input::Calm(epoch) => self.trials().calm(epoch, out),
             Input::Heal => self.slots.heal(&self.cx, out),
             Input::Tick => {

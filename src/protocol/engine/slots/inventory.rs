@@ -1,10 +1,12 @@
-//! The table of slots, with all that is derived from it: the number of keys that lack copies, the keys that lag, and the timers.
+//! The table of slots, with all that is derived from it: the number of keys that lack copies, the keys that lag, the timers, and
+//! what the disk lacks.
 //!
 //! A stored slot changes only through a method of [`Inventory`], [`Owned`] or [`Kept`], and each of these methods updates what is
 //! derived. So no rule counts anything.
 
 use std::ops::Deref;
 
+use super::changes::Changes;
 use super::slot::{Acks, Own, Rec, Server, Slot, Stamp, State};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::books::{Handled, Pending};
@@ -32,9 +34,19 @@ struct Derived {
     /// the barrier of this epoch waits for is in `healing` alone.
     lagging: Lagging,
     timers: Timers,
+    /// None on a node without a disk.
+    changes: Option<Box<Changes>>,
 }
 
 impl Derived {
+    /// Notes that the disk lacks the slot whose key has that hash. `is_marked` is the mark of the slot.
+    #[inline]
+    fn mark(&mut self, hash: u64, is_marked: &mut bool) {
+        if let Some(changes) = &mut self.changes {
+            changes.mark(hash, is_marked);
+        }
+    }
+
     /// Notes whether a slot with this stamp lacked copies before a change, and whether it does now.
     fn recount(&mut self, stamp: Stamp, was_unsettled: bool, is_unsettled: bool) {
         if stamp == self.stamp {
@@ -92,6 +104,14 @@ impl Inventory {
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
         self.derived.timers.note(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
+        if self.derived.changes.is_some() {
+            let before = self.table.get(key);
+            *slot.mark_mut() = before.is_some_and(Slot::is_marked);
+            // A new view replaces many slots by others with the same state.
+            if before.is_none_or(|it| it.version() != slot.version() || it.data() != slot.data()) {
+                self.derived.mark(key.hash(), slot.mark_mut());
+            }
+        }
         let before = self.table.insert(key.clone(), slot)?;
         self.derived.leave(&before);
         Some(before)
@@ -103,7 +123,29 @@ impl Inventory {
             self.derived.timers.set(key, None);
         }
         self.derived.leave(&slot);
+        if let Some(changes) = &mut self.derived.changes {
+            changes.drop_slot(key, &slot);
+        }
         Some(slot)
+    }
+
+    /// Remembers from now on what the disk lacks. It has all slots that are here now.
+    pub(super) fn follow_changes(&mut self) {
+        self.derived.changes = Some(Box::default());
+    }
+
+    pub(super) fn changes(&self) -> Option<&Changes> {
+        self.derived.changes.as_deref()
+    }
+
+    /// What the disk lacks, and the table from which a cut copies it. None on a node without a disk.
+    pub(super) fn for_cut(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
+        Some((self.derived.changes.as_deref_mut()?, &mut self.table))
+    }
+
+    /// Ends the inventory, and returns its slots in no order.
+    pub(super) fn into_slots(self) -> impl Iterator<Item = (Key, Slot)> {
+        self.table.into_slots()
     }
 
     /// Has `adapt` change the slot in this place, once after each install. Returns None if that was done before.
@@ -204,11 +246,12 @@ impl Owned<'_> {
     pub(crate) fn write(&mut self, data: Blob) {
         self.derived.timers.note(|| self.key.clone(), &data);
         self.own.ver += 1;
-        self.own.data = data;
+        self.remember(data);
     }
 
     /// Replaces the snapshot by one that only remembers more requests.
     pub(super) fn remember(&mut self, data: Blob) {
+        self.derived.mark(self.key.hash(), &mut self.own.is_marked);
         self.own.data = data;
     }
 
@@ -281,6 +324,7 @@ impl Kept<'_> {
     /// Stores a later version from the confirmed owner of the record.
     pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
         self.rec.ver = ver;
+        self.derived.mark(self.key.hash(), &mut self.rec.is_marked);
         if self.rec.data.len() == data.len() {
             self.rec.data.copy_from_slice(data);
         } else {

@@ -41,6 +41,8 @@ pub(crate) struct Own {
     pub(super) unsettled: bool,
     pub(crate) server: Server,
     pub(super) stamp: Stamp,
+    /// Whether the disk lacks this version: see `changes.rs`.
+    pub(super) is_marked: bool,
     pub(crate) keepers: Keepers,
     pub(crate) data: Blob,
     /// Requests that were handled. Their replies leave as soon as the keepers have the version.
@@ -75,6 +77,8 @@ pub(crate) struct Rec {
     /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
     pub(crate) acks: Option<Acks>,
     pub(super) stamp: Stamp,
+    /// Whether the disk lacks this version: see `changes.rs`.
+    pub(super) is_marked: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -101,6 +105,7 @@ impl Own {
             unsettled,
             server: Server::Up,
             stamp: 0,
+            is_marked: false,
             keepers,
             data,
             waiting: Queue::default(),
@@ -145,6 +150,7 @@ impl Rec {
             confirmed: true,
             acks: Some(0),
             stamp: 0,
+            is_marked: false,
         }
     }
 
@@ -204,6 +210,28 @@ impl Slot {
         match self {
             Self::Own(own) => &own.data,
             Self::Rec(rec) => &rec.data,
+        }
+    }
+
+    /// The generation and the version of the state. The greater pair is the later one.
+    pub(super) fn version(&self) -> (Epoch, u64) {
+        match self {
+            Self::Own(own) => (own.gen_, own.ver),
+            Self::Rec(rec) => (rec.gen_, rec.ver),
+        }
+    }
+
+    pub(super) fn is_marked(&self) -> bool {
+        match self {
+            Self::Own(own) => own.is_marked,
+            Self::Rec(rec) => rec.is_marked,
+        }
+    }
+
+    pub(super) fn mark_mut(&mut self) -> &mut bool {
+        match self {
+            Self::Own(own) => &mut own.is_marked,
+            Self::Rec(rec) => &mut rec.is_marked,
         }
     }
 

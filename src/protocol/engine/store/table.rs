@@ -110,7 +110,40 @@ impl<V: Tagged> Table<V> {
     /// Where the slot of this key most likely is. This reads only some bits of hashes, so that the search for the next key can
     /// begin soon.
     pub(crate) fn guess(&self, key: KeyRef<'_>) -> Option<usize> {
-        self.entries.find_bucket_index(spread(key.hash()), |_| true)
+        self.guess_by_hash(key.hash())
+    }
+
+    /// The same, for the hash of a key.
+    pub(crate) fn guess_by_hash(&self, hash: u64) -> Option<usize> {
+        self.entries.find_bucket_index(spread(hash), |_| true)
+    }
+
+    /// A slot whose key has that hash, and that `is_wanted`. A change of its role must go through [`change`](Self::change).
+    pub(crate) fn find_by_hash(
+        &mut self,
+        hash: u64,
+        is_wanted: impl Fn(&V) -> bool,
+    ) -> Option<(&Unhashed, &mut V)> {
+        let is_it = |entry: &Entry<V>| entry.hash() == hash && is_wanted(&entry.content.1);
+        let (key, slot) = &mut *self.entries.find_mut(spread(hash), is_it)?.content;
+        Some((key, slot))
+    }
+
+    /// The hashes of the keys whose slots are wanted, in no order.
+    pub(crate) fn hashes_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<u64> {
+        let wanted = self.entries.iter().filter(|it| is_wanted(&it.content.1));
+        wanted.map(Entry::hash).collect()
+    }
+
+    /// All slots with their keys, in no order.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = &Content<V>> {
+        self.entries.iter().map(|entry| &*entry.content)
+    }
+
+    /// Ends the table, and returns its slots in no order.
+    pub(crate) fn into_slots(self) -> impl Iterator<Item = (Key, V)> {
+        let entries = self.entries.into_iter();
+        entries.map(|entry| (entry.key(), entry.content.1))
     }
 
     pub(crate) fn get_mut(&mut self, key: &Key) -> Option<&mut V> {

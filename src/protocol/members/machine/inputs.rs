@@ -50,7 +50,11 @@ impl Members {
             self.drive_entry(out);
         }
         self.drive_proposal(out);
-        let refuses = self.refuses_loss();
+        self.drive_disks(out);
+        if self.stopped {
+            return;
+        }
+        let refuses = self.refuses_loss() || self.disks.holds_answers();
         self.serving.update(&self.facts, &self.lease, refuses, out);
     }
 
@@ -72,6 +76,10 @@ impl Members {
                 }
             }
             Input::Forget { names, token } => self.on_forget(&names, token, out),
+            Input::AcceptLoss { token } if facts.view.waits() => {
+                self.restore.accept();
+                out.push(answer(token, Ok(())));
+            }
             Input::AcceptLoss { token } => self.losses.accept(facts, &self.greetings, token, out),
             Input::Leave { for_good, token } => match self.leave {
                 Some(_) => out.push(answer(token, Err(Failure::NotMember))),
@@ -80,6 +88,7 @@ impl Members {
             Input::Synced { epoch, complete } => {
                 if epoch == facts.view.epoch && complete {
                     self.losses.on_synced(&facts.view);
+                    self.disks.on_synced(facts.now);
                     self.facts.on_synced();
                 }
             }
@@ -103,6 +112,7 @@ impl Members {
                 }
             }
             Input::Neighbours(neighbours) => self.on_neighbours(&neighbours, out),
+            Input::Disk(input) => self.disks.handle(facts.now, input),
         }
     }
 
@@ -119,12 +129,16 @@ impl Members {
                 unheard,
                 pong,
                 can_wait,
+                disk,
             } => {
                 if let Some(pong) = pong {
                     self.pinger().on_pong(from, pong);
                 }
                 if news::is_current_ping(&self.facts, from, epoch, out) {
                     self.health.on_report(&self.facts, from, unheard);
+                    if let Some(progress) = disk {
+                        self.disks.hear(self.facts.now, from, *progress);
+                    }
                     self.pinger().on_ping(from, sent, can_wait, out);
                 }
             }
@@ -174,6 +188,7 @@ impl Members {
             self.pinger().ping_all(out);
             self.tend_links(out);
             self.tend_contacts(out);
+            self.end_waits(out);
             self.repeat_and_give_up(out);
         }
     }
@@ -284,9 +299,11 @@ impl Members {
     }
 
     fn on_forget(&mut self, names: &[NodeName], token: u64, out: &mut Vec<Effect>) {
+        let (unawaited, dead) = self.split_forget(names);
         let (facts, contacts) = (&self.facts, &mut self.contacts);
-        match self.forgets.forget(facts, &self.health, contacts, names) {
+        match self.forgets.forget(facts, &self.health, contacts, &dead) {
             Ok(members) => {
+                self.restore.forget(unawaited);
                 for id in &members {
                     self.mark_dead(id.clone(), out);
                 }

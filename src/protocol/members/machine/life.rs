@@ -60,9 +60,11 @@ impl Members {
             files::remember(&self.facts, &self.contacts, out);
         }
         let gone = forget::vouched_for(&self.facts, &self.health, &greeting);
+        let unawaited = greeting.unawaited.clone();
         self.greetings.insert(from, greeting);
         self.weigh(from);
         if !self.doubts.doubted().contains(from) {
+            self.restore.forget(unawaited);
             gone.into_iter().for_each(|id| self.mark_dead(id, out));
         }
         view.map_or(Ok(()), |view| self.on_view_is(from, view, Epoch(0), out))
@@ -132,6 +134,8 @@ impl Members {
     /// This node's account of itself. It gets its serial when it is sent.
     pub(super) fn greeting(&self) -> Greeting {
         let (facts, contacts) = (&self.facts, &self.contacts);
+        let is_needed = facts.role != Role::Member || facts.view.waits();
+        let folder = self.disks.folder().filter(|_| is_needed);
         Greeting {
             serial: 0,
             role: facts.role.clone(),
@@ -145,6 +149,8 @@ impl Members {
             wants: self.clusters().wanted().cloned().collect(),
             refuses: self.losses.refusing(),
             listed: Some(contacts.listed(&facts.me.id.name).cloned().collect()),
+            folder: folder.map(|folder| Box::new(folder.clone())),
+            unawaited: self.restore.unawaited(),
         }
     }
 
@@ -190,12 +196,19 @@ impl Members {
         }
         let latest = entry::former_cluster(facts, &self.contacts, &self.greetings);
         let former = latest.map(|latest| latest.epoch);
-        if self.losses.refuse_founding(facts, former) {
+        let has_folders = latest.is_some_and(|it| !self.folders().roll_for(it.cluster).is_empty());
+        if !has_folders && self.losses.refuse_founding(facts, former) {
             return;
         }
-        self.facts.view = entry::founding_view(facts, latest, &mut self.dice);
+        let view = entry::founding_view(facts, latest, &mut self.dice);
         self.facts.role = Role::Member;
-        out.push(Effect::Founded { former });
+        if has_folders {
+            self.facts.view = view.waiting();
+            self.install_disks(out);
+        } else {
+            self.facts.view = view;
+            out.push(Effect::Founded { former });
+        }
     }
 
     /// Begins a new life, alone, with an incarnation above `known`. The driver drops the connections and the state.
@@ -204,11 +217,15 @@ impl Members {
         if let Some(leave) = self.leave.take() {
             out.push(leave.answer(Err(Failure::Overtaken)));
         }
+        let mut effects = Vec::new();
+        let disks = self.disks.next_life(&mut effects);
+        out.extend(effects.into_iter().map(Effect::Disk));
         let old = &self.facts;
         let me = entry::next_identity(old, known);
         let facts = Facts {
             now: old.now,
             joined: old.joined,
+            has_records_of: old.has_records_of,
             planted: old.planted,
             ..Facts::new(me, ClusterId(self.dice.roll()), old.terms.started())
         };
@@ -220,6 +237,8 @@ impl Members {
             roll_call: RollCall::new(self.roll_call.begin_with()),
             entry: self.entry.next_life(),
             connects: std::mem::take(&mut self.connects),
+            disks,
+            restore: std::mem::take(&mut self.restore),
             ..Self::alone(facts, self.dice.next_seed())
         };
         out.push(Effect::Rejoin(self.facts.me.clone()));

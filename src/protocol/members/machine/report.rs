@@ -1,6 +1,7 @@
 //! Answers what the driver asks of the machine. Nothing here changes state.
 
 use super::Members;
+use crate::protocol::disks::{self, Standing};
 use crate::protocol::members::interface::Status;
 use crate::protocol::members::messages::Role;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
@@ -25,7 +26,8 @@ impl Members {
     /// How long this node can wait for its next tick: a heartbeat, or a quarter of it if something is going on.
     pub fn pace(&self) -> Millis {
         let heartbeat = self.facts.timings().heartbeat.0;
-        Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1))
+        let pace = Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1));
+        self.disks.folder().map_or(pace, |_| pace.min(disks::PACE))
     }
 
     /// What this node is doing.
@@ -41,12 +43,15 @@ impl Members {
         };
         if self.stopped || self.leave.is_some() {
             Status::Leaving
-        } else if self.refuses_loss() || leader_refuses() {
+        } else if self.refuses_loss() || leader_refuses() || self.restore.refuses(self.folders()) {
             Status::Refusing
+        } else if self.facts.view.waits() {
+            Status::Joining
         } else if looks
             && (self.facts.role != Role::Looks
                 || self.everybody().to_ask().next().is_some()
-                || self.everybody().too_few() > 0)
+                || self.everybody().too_few() > 0
+                || !self.waits().is_empty())
         {
             Status::Joining
         } else if alone {
@@ -75,6 +80,23 @@ impl Members {
 
     /// The nodes that this one waits for, while it answers nobody.
     pub fn waiting_for(&self) -> Vec<NodeName> {
+        let mut names = self.missing();
+        for (name, _) in self.waits() {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    /// How far the disks of the members are. Empty if no member has a folder.
+    pub fn standings(&self, now: Millis) -> Vec<Standing> {
+        self.disks
+            .standings(now, &self.facts.me.id, self.facts.view.epoch)
+    }
+
+    /// The nodes that do not answer.
+    fn missing(&self) -> Vec<NodeName> {
         if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
             return self.everybody().missing();
         }

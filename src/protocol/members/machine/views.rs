@@ -10,27 +10,37 @@ use crate::protocol::members::leave;
 use crate::protocol::members::news::{self, Outvoted, Verdict};
 use crate::protocol::members::sound;
 use crate::protocol::members::vote::{Vote, Voter};
-use crate::protocol::members::wish::{self, Needs, Wishes};
+use crate::protocol::members::wish::{self, Needs, Wish, Wishes};
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
 
 impl Members {
     /// Proposes the view that this node wishes for when its turn has come, and repeats a proposal that is under way.
     pub(super) fn drive_proposal(&mut self, out: &mut Vec<Effect>) {
+        if self.disks.stops_all() {
+            return;
+        }
+        let restored = self.restore.next_view(self.folders(), self.dice.seed());
         let (facts, health) = (&self.facts, &self.health);
+        let waits_for_disks = self.disks.delays_admission(facts.now, facts.view.epoch);
         let everybody_follows = self.everybody().follows();
         self.vote.let_survivors_decide(everybody_follows);
         let agreement = self.vote.agreement();
         let needs = Needs {
             joiner: self
                 .admission
-                .next_joiner(facts, health, self.refuses_loss()),
+                .next_joiner(facts, health, self.refuses_loss())
+                .filter(|_| !waits_for_disks),
+            restored,
             leaves: self.leave.is_some() && leave::wants_mark(facts),
             has_voted: agreement.voted(),
             after_loss: everybody_follows
                 .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
         };
-        let wish = self.wishes.choose(facts, health, &needs);
+        let wish = self.wishes.choose(facts, health, &needs).map(|wish| Wish {
+            view: self.losses.judge(facts, health, wish.view),
+            ..wish
+        });
         if let Some(next) = self.turn.next_move(facts, agreement, wish, &mut self.dice) {
             self.with_voter(out, |voter| voter.make(next));
         }
@@ -142,6 +152,8 @@ impl Members {
 
         // Before anything is sent: the next process of this node must know the members of this view.
         files::remember(facts, &self.contacts, out);
+        self.install_disks(out);
+        let facts = &self.facts;
         out.push(Effect::Install(facts.view.clone()));
         self.losses.install(facts, toll, out);
         self.forgets.answer_decided(&facts.view, out);

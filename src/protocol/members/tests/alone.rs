@@ -41,6 +41,8 @@ impl Alone {
         self.serials += 1;
         let (me, serial) = (self.node.me().id.clone(), self.serials);
         let greeting = Greeting {
+            folder: None,
+            unawaited: Vec::new(),
             serial,
             role,
             view: None,
@@ -88,6 +90,8 @@ impl Alone {
 /// The greeting of a node that knows no other node.
 pub(crate) fn said(role: Role) -> Greeting {
     Greeting {
+        folder: None,
+        unawaited: Vec::new(),
         serial: 1,
         role,
         view: None,

@@ -193,7 +193,7 @@ impl Net {
                 assert_eq!(*known, view, "V1: two views of one epoch");
                 self.sims[place].installed.push(view);
             }
-            Effect::Lease { until: _ } | Effect::Founded { .. } => {}
+            Effect::Lease { until: _ } | Effect::Founded { .. } | Effect::Disk(_) => {}
             Effect::Remember(memory) => self.sims[place].memory = memory,
             Effect::Dial { name: _, addr } => {
                 let to = addr

@@ -1,0 +1,67 @@
+//! The share that one part has in a cut for the disk. The part copies a few records at a time, between its rounds.
+
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+
+use crate::disk::Batch;
+use crate::protocol::disks::Cut;
+use crate::protocol::engine::{CutEnd, Records, Walk};
+use crate::protocol::part::Part;
+
+/// A batch that goes back and forth between a part and the thread of the disk, until the cut has ended.
+pub(crate) struct Job {
+    /// The number of the part.
+    pub(super) part: usize,
+    pub(super) batch: Batch,
+    pub(super) outcome: Outcome,
+    cut: Arc<Cut>,
+    walk: Option<Walk>,
+    has_begun: bool,
+    back: Sender<Box<Job>>,
+}
+
+/// How far a part is with a cut.
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Unfinished,
+    Ended(CutEnd),
+    /// The part has lost the memory that the cut was for.
+    Void,
+}
+
+impl Job {
+    pub(super) fn new(
+        part: usize,
+        cut: Arc<Cut>,
+        walk: Option<Walk>,
+        batch: Batch,
+        back: Sender<Box<Self>>,
+    ) -> Self {
+        Self {
+            part,
+            batch,
+            outcome: Outcome::Unfinished,
+            cut,
+            walk,
+            has_begun: false,
+            back,
+        }
+    }
+
+    /// Copies the next records. Returns None when the job is back at the thread: its batch is full, or the cut has ended.
+    pub(super) fn go_on(mut self: Box<Self>, part: &mut Part) -> Option<Box<Self>> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            part.begin_cut(&self.cut, self.walk);
+        }
+        if !part.engine().is_cutting(self.cut.number) {
+            self.outcome = Outcome::Void;
+        } else if let Some(end) = part.copy_next(&mut self.batch) {
+            self.outcome = Outcome::Ended(end);
+        } else if !self.batch.is_full() {
+            return Some(self);
+        }
+        // This fails only if the thread has panicked.
+        let _ = self.back.clone().send(self);
+        None
+    }
+}

@@ -1,0 +1,179 @@
+//! Carries out what the rules of the disks want, for the actor that drives them: the membership, or that of a node that serves alone.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use tokio::sync::oneshot;
+
+use crate::clock::Utc;
+use crate::log::{info, one_line, unlinked, warn};
+use crate::protocol::PARTS;
+use crate::protocol::disks::{Effect, Input, Standing};
+use crate::protocol::engine::Stock;
+use crate::protocol::types::{Epoch, Kind, NodeId};
+use crate::protocol::view::{Restored, View};
+
+use super::journal::TARGET;
+use super::messages::{Loaded, ToDisks, ToPart};
+use super::shared::Shared;
+use super::writer::Order;
+
+/// What waits for the disks. Each port belongs to a client whose call was admitted, and is dropped when the client has given up.
+#[derive(Default)]
+pub(super) struct Desk {
+    /// The records of this node's disk, while its view waits for folders.
+    loaded: Option<Box<Loaded>>,
+    /// The clients whose answers the rules are bringing to the disks. None if they bring none.
+    asked: Option<Vec<oneshot::Sender<bool>>>,
+    /// The clients that have come since, each with the epoch of its call.
+    waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
+}
+
+impl Desk {
+    /// Takes a message, and returns the input that it makes at once.
+    pub(super) fn take(&mut self, item: ToDisks) -> Option<Input> {
+        match item {
+            ToDisks::Input(input) => Some(input),
+            ToDisks::Loaded(loaded) => {
+                let found = loaded
+                    .as_ref()
+                    .map(|it| Box::new(it.contents.found.clone()));
+                self.loaded = loaded;
+                Some(Input::Read(found))
+            }
+            ToDisks::Sure { since, port } => {
+                self.waiting.push((since, port));
+                None
+            }
+        }
+    }
+
+    /// The input for all clients that wait, unless the rules are busy with earlier ones.
+    pub(super) fn next_sure(&mut self) -> Option<Input> {
+        if self.asked.is_some() {
+            if self
+                .waiting
+                .first()
+                .is_some_and(|(_, port)| port.is_closed())
+            {
+                self.waiting.retain(|(_, port)| !port.is_closed());
+            }
+            return None;
+        }
+        let since = self.waiting.iter().map(|(since, _)| *since).min()?;
+        self.asked = Some(self.waiting.drain(..).map(|(_, port)| port).collect());
+        Some(Input::Sure { since })
+    }
+
+    /// Carries out an effect. `view` is the latest one of the node.
+    pub(super) fn carry_out(&mut self, shared: &Shared, view: &View, effect: Effect) {
+        let order = match effect {
+            Effect::Read => Order::Read,
+            Effect::Clear { note, sets_aside } => Order::Clear { note, sets_aside },
+            Effect::Cut(cut) => Order::Cut(cut),
+            Effect::Restore {
+                has_disk,
+                has_memory,
+                off_disk,
+            } => {
+                let loaded = self.loaded.take().filter(|_| has_disk);
+                if let Some(restored) = view.restored() {
+                    tell_restored(shared, restored, loaded.as_deref(), has_memory);
+                }
+                loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
+                let stocks = loaded.map_or_else(|| vec![Stock::default(); PARTS], |it| it.stocks);
+                for (part, stock) in shared.parts.iter().zip(stocks) {
+                    let stock = Box::new(stock.for_part(&off_disk, has_memory));
+                    part.inbox.push(ToPart::Restore(stock));
+                }
+                return;
+            }
+            Effect::Purged(epoch) => return shared.for_all_parts(|| ToPart::Purged(epoch)),
+            Effect::Sure(is_on_disk) => {
+                for port in self.asked.take().into_iter().flatten() {
+                    // The client may have given up.
+                    let _ = port.send(is_on_disk);
+                }
+                return;
+            }
+            Effect::End(ending) => return shared.ending.send_modify(|it| *it = Some(ending)),
+        };
+        if let Some(writer) = shared.writer() {
+            writer.order(order);
+        }
+    }
+
+    /// Drops the records that were read, since the life that waited with them is over.
+    pub(super) fn end_life(&mut self) {
+        drop(take(&mut self.loaded));
+    }
+}
+
+/// Shows how far the disks are in that epoch, and logs when one is given up, or counts again.
+pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
+    if standings.is_empty() && shared.standings.borrow().1.is_empty() {
+        return;
+    }
+    let (_, before) = shared.standings.send_replace((epoch, standings.clone()));
+    for Standing {
+        node, is_given_up, ..
+    } in &standings
+    {
+        let was_given_up = before.iter().any(|it| it.node == *node && it.is_given_up);
+        match (was_given_up, is_given_up) {
+            (false, true) => {
+                warn!(target: TARGET, node = %shared.name, "the disk of {node} has taken nothing for 10 s, and its log says why: answers go on; after a stop of all, {node} counts as missing unless it has caught up")
+            }
+            (true, false) => {
+                unlinked::end_wait(shared.name.as_str(), node.as_str());
+                info!(target: TARGET, node = %shared.name, "the disk of {node} counts again");
+            }
+            (false, false) | (true, true) => {}
+        }
+    }
+}
+
+/// Logs that the cluster goes on from its disks, and whether changes may be missing.
+fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
+    let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
+    let mut text = format!("back from disks in epoch {}", restored.epoch);
+    if !restored.disks.is_empty() {
+        text += &format!(": from {}", names(&restored.disks));
+    }
+    if !restored.missing.is_empty() {
+        text += &format!("; without {}", names(&restored.missing));
+    }
+    let Some(Loaded {
+        contents, servers, ..
+    }) = loaded.filter(|_| !has_memory)
+    else {
+        let own = match has_memory {
+            true => "this node has not stopped; of those that have, the last second may be missing",
+            false => "this node brings nothing",
+        };
+        return warn!(target: TARGET, node = %shared.name, "{text}; {own}");
+    };
+    let servers: u64 = servers.values().sum();
+    text += &format!("; this node has read {servers} servers");
+    match contents.written_ms.filter(|_| !contents.was_closed) {
+        None => {
+            info!(target: TARGET, node = %shared.name, "{text}, and had written everything when it stopped")
+        }
+        Some(ms) => {
+            warn!(target: TARGET, node = %shared.name, "{text}, and was cut off: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
+        }
+    }
+}
+
+/// Logs how many servers this node has read of each type that no member hosts.
+fn tell_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
+    let types = loaded.contents.found.note.types.iter();
+    let names: BTreeMap<Kind, &str> = types.map(|name| (Kind::of(name), &**name)).collect();
+    for (kind, count) in &loaded.servers {
+        if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
+            let hash = format!("#{:08x}", kind.0);
+            let name = one_line(names.get(kind).copied().unwrap_or(&hash));
+            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} servers of it, and 'export' writes them");
+        }
+    }
+}

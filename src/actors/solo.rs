@@ -1,0 +1,168 @@
+//! Drives the rules of the disks in a node that serves alone. Such a node has no membership, so this actor takes its inbox, and makes
+//! its views: one that waits until the folder is read, and one that stays.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use crate::info::ViewInfo;
+use crate::protocol::PARTS;
+use crate::protocol::disks::{self, Disks, Effect, Folder};
+use crate::protocol::members::Status;
+use crate::protocol::types::Millis;
+use crate::protocol::view::{Restored, View};
+
+use super::desk::{self, Desk};
+use super::inbox::Wake;
+use super::messages::{ToMembers, ToPart};
+use super::shared::Shared;
+
+/// The actor.
+pub(crate) struct SoloActor {
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// The actor's state.
+pub(crate) struct State {
+    disks: Disks,
+    desk: Desk,
+    view: View,
+    /// How many parts have completed the barrier of the view.
+    complete: usize,
+}
+
+/// Lets a node that has no other members answer in that view, for ever.
+pub(crate) fn serve(shared: &Shared, view: &View) {
+    shared.lease.set(view, Millis(u64::MAX));
+    shared.refuses.store(false, Ordering::Release);
+    shared.info.send_replace(ViewInfo {
+        status: Status::Serving,
+        ..ViewInfo::of(view)
+    });
+}
+
+impl Drop for SoloActor {
+    fn drop(&mut self) {
+        self.shared.members.close();
+    }
+}
+
+impl Actor for SoloActor {
+    type Msg = Wake;
+    type State = State;
+    /// The view in which the parts have begun, and the folder.
+    type Arguments = (View, Folder);
+
+    async fn pre_start(
+        &self,
+        _: ActorRef<Wake>,
+        (view, folder): Self::Arguments,
+    ) -> Result<State, ActorProcessingErr> {
+        let next = view.next(&[], None, &[]);
+        let next = match folder.note().mark() {
+            Some(_) => next.waiting(),
+            None => next,
+        };
+        let mut state = State {
+            disks: Disks::new(Some(folder), self.shared.planted),
+            desk: Desk::default(),
+            view,
+            complete: 0,
+        };
+        self.install(&mut state, next);
+        let pace = Duration::from_millis(disks::PACE.0);
+        self.shared.pace.send_replace(Some(pace));
+        self.drive(&mut state)?;
+        Ok(state)
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Wake>,
+        Wake: Wake,
+        s: &mut State,
+    ) -> Result<(), ActorProcessingErr> {
+        let mut items = Vec::new();
+        if !self.shared.members.take(&mut items) {
+            return Ok(());
+        }
+        let now = self.shared.lease.now();
+        for item in items {
+            match item {
+                ToMembers::Disk(item) => {
+                    let input = s.desk.take(item);
+                    input.into_iter().for_each(|it| s.disks.handle(now, it));
+                }
+                ToMembers::Progress {
+                    epoch,
+                    complete: true,
+                    ..
+                } if epoch == s.view.epoch => s.complete += 1,
+                // Whoever waits for the answer to a command hears that there is none.
+                _ => {}
+            }
+        }
+        self.drive(s)?;
+        let _ = myself.cast(Wake);
+        Ok(())
+    }
+}
+
+impl SoloActor {
+    fn drive(&self, s: &mut State) -> Result<(), &'static str> {
+        let (shared, now) = (&self.shared, self.shared.lease.now());
+        match s.disks.folder().filter(|_| s.view.waits()) {
+            Some(folder) if folder.is_read == Some(true) => {
+                let last = folder.note().epoch.max(folder.found.generation);
+                let restored = Restored {
+                    epoch: last.after_stop(rand::random(), &shared.me()),
+                    disks: vec![shared.me()],
+                    memories: Vec::new(),
+                    missing: Vec::new(),
+                    is_lossy: false,
+                };
+                self.install(s, s.view.clone().with_restored(restored));
+            }
+            Some(folder) if folder.is_read.is_some() => return Err("its folder cannot be read"),
+            Some(_) | None => {}
+        }
+        if s.complete == PARTS {
+            s.disks.on_synced(now);
+        }
+        loop {
+            let mut effects = Vec::new();
+            s.disks.drive(now, &s.view, &mut effects);
+            self.carry_out(s, effects);
+            let Some(sure) = s.desk.next_sure() else {
+                break;
+            };
+            s.disks.handle(now, sure);
+        }
+        let standings = s.disks.standings(now, &shared.me(), s.view.epoch);
+        desk::publish(shared, s.view.epoch, standings);
+        if !s.disks.holds_answers() && shared.refuses.load(Ordering::Acquire) {
+            serve(shared, &s.view);
+            shared.for_all_parts(|| ToPart::Leased);
+        }
+        Ok(())
+    }
+
+    fn install(&self, s: &mut State, view: View) {
+        let (now, mut effects) = (self.shared.lease.now(), Vec::new());
+        s.disks.install(now, &self.shared.me(), &view, &mut effects);
+        s.view = view;
+        self.carry_out(s, effects);
+        self.shared.for_all_parts(|| ToPart::Install {
+            view: s.view.clone(),
+            left: Vec::new(),
+        });
+    }
+
+    fn carry_out(&self, s: &mut State, effects: Vec<Effect>) {
+        for effect in effects {
+            s.desk.carry_out(&self.shared, &s.view, effect);
+        }
+    }
+}

@@ -1,0 +1,389 @@
+//! The thread that reads and writes the disk of a node, so that no actor waits for it.
+//!
+//! ```text
+//!   membership ── order ──▶ writer ── a job with an empty batch ──▶ each part
+//!        ▲                   │  ◀──── the job, with a full batch ───┘
+//!        └── written ────────┘── batches, the note, a sync ──▶ store
+//! ```
+//! At most one cut is ordered at a time, so few orders wait, and each part has one batch.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+
+use smol_str::SmolStr;
+use tokio::sync::oneshot;
+
+use crate::disk::{Batch, Entry, Error, Store};
+use crate::log::{info, warn};
+use crate::protocol::PARTS;
+use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
+use crate::protocol::engine::{CutEnd, Stock};
+use crate::protocol::types::{KeyRef, NodeName};
+use crate::sync::lock;
+
+use super::cutting::{Job, Outcome};
+use super::inbox::Inbox;
+use super::journal::TARGET;
+use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
+use super::part::{PartHandle, part_of};
+
+/// What the thread is to do.
+pub(crate) enum Order {
+    Read,
+    Clear {
+        note: Box<Note>,
+        sets_aside: bool,
+    },
+    Cut(Box<Cut>),
+    /// Ends the thread. The answer says whether the disk is as it should be.
+    End(Last, oneshot::Sender<bool>),
+}
+
+/// What the thread does last.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Last {
+    /// It writes all that has changed, and closes the store.
+    Close,
+    /// It does the same, and sets the records aside: the node has left its cluster, and could not hand them over.
+    SetAside,
+    /// It deletes the records, which other nodes have now.
+    Delete,
+    /// It writes nothing more.
+    Nothing,
+}
+
+/// The way to the thread.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    orders: Sender<Order>,
+    gauges: Arc<Gauges>,
+}
+
+/// What the thread shows to others.
+#[derive(Debug, Default)]
+struct Gauges {
+    bytes: AtomicU64,
+    /// Why the last cut was not written.
+    trouble: Mutex<Option<String>>,
+    /// See [`Note::types`].
+    types: Mutex<Vec<SmolStr>>,
+    /// Whether a test has cut the power.
+    is_off: AtomicBool,
+}
+
+impl Writer {
+    /// Starts the thread of a store whose last note is `note`.
+    pub(crate) fn start(
+        node: NodeName,
+        (store, note): (Store, Note),
+        parts: Vec<Arc<PartHandle>>,
+        members: Arc<Inbox<ToMembers>>,
+    ) -> std::io::Result<Self> {
+        let (orders, received) = channel();
+        let gauges = Arc::new(Gauges {
+            bytes: store.bytes().into(),
+            types: note.types.clone().into(),
+            ..Gauges::default()
+        });
+        let thread = Thread {
+            node,
+            store,
+            note,
+            parts,
+            members,
+            gauges: Arc::clone(&gauges),
+            last_cut: None,
+            to_clear: None,
+            unwritten: VecDeque::new(),
+            spare: Vec::new(),
+            has_records: false,
+            rewrite: None,
+            lacks_records: false,
+        };
+        let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
+        named.spawn(move || thread.run(&received))?;
+        Ok(Self { orders, gauges })
+    }
+
+    /// Passes an order on. It is dropped if the thread has ended.
+    pub(crate) fn order(&self, order: Order) {
+        let _ = self.orders.send(order);
+    }
+
+    /// How many bytes the records take.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.gauges.bytes.load(Relaxed)
+    }
+
+    /// Why the disk takes nothing, if it has said so.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        lock(&self.gauges.trouble).clone()
+    }
+
+    /// The names of all server types that the folder has heard of.
+    pub(crate) fn types(&self) -> Vec<SmolStr> {
+        lock(&self.gauges.types).clone()
+    }
+
+    /// For tests: nothing reaches the disk from now on.
+    pub(crate) fn cut_power(&self) {
+        self.gauges.is_off.store(true, Relaxed);
+    }
+}
+
+struct Thread {
+    node: NodeName,
+    store: Store,
+    /// The last note in the store.
+    note: Note,
+    parts: Vec<Arc<PartHandle>>,
+    members: Arc<Inbox<ToMembers>>,
+    gauges: Arc<Gauges>,
+    last_cut: Option<Box<Cut>>,
+    /// The note of an [`Order::Clear`] that has not succeeded yet, and whether the records are still to be set aside.
+    to_clear: Option<(Box<Note>, bool)>,
+    /// Batches that the disk has not taken. If later ones overtook them, old versions would win.
+    unwritten: VecDeque<Batch>,
+    spare: Vec<Batch>,
+    /// Whether records were written since the last note.
+    has_records: bool,
+    rewrite: Option<Rewrite>,
+    /// Whether the next cut must write everything.
+    lacks_records: bool,
+}
+
+impl Thread {
+    fn run(mut self, orders: &Receiver<Order>) {
+        for order in orders {
+            let answer = match order {
+                Order::End(last, port) => {
+                    let is_done = self.end(last);
+                    // The next node may take the folder as soon as it hears this.
+                    drop(self);
+                    let _ = port.send(is_done);
+                    return;
+                }
+                _ if self.gauges.is_off.load(Relaxed) => continue,
+                Order::Clear { note, sets_aside } => {
+                    let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
+                    self.to_clear = Some((note, sets_aside || was_to_be));
+                    continue;
+                }
+                Order::Read => ToDisks::Loaded(self.load()),
+                Order::Cut(cut) => {
+                    let written = self.cut(&cut);
+                    self.last_cut = Some(cut);
+                    ToDisks::Input(match self.tell(written).flatten() {
+                        Some(written) => Input::Written(Box::new(written)),
+                        None => Input::NotWritten,
+                    })
+                }
+            };
+            self.members.push(ToMembers::Disk(answer));
+        }
+    }
+
+    /// Reads all records into a stock for each part.
+    fn load(&mut self) -> Option<Box<Loaded>> {
+        // The stocks do not have these records, so no part would ever remove them.
+        self.lacks_records |= !self.unwritten.is_empty();
+        self.unwritten.clear();
+        let mut stocks = vec![Stock::default(); PARTS];
+        let take = |entry: &Entry<'_>| match *entry {
+            Entry::Record {
+                kind,
+                name,
+                gen_,
+                ver,
+                data,
+            } => {
+                if let Some(key) = KeyRef::read(kind, name) {
+                    stocks[part_of(key)].put(&key.to_key(), gen_, ver, data);
+                }
+            }
+            Entry::Removal { kind, name } => {
+                if let Some(key) = KeyRef::read(kind, name) {
+                    stocks[part_of(key)].remove(&key.to_key());
+                }
+            }
+            Entry::Note(_) => {}
+        };
+        match self.clear().and_then(|()| self.store.read(take)) {
+            Ok(contents) => Some(Box::new(Loaded::new(contents, stocks))),
+            Err(error) => {
+                warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
+                None
+            }
+        }
+    }
+
+    /// Writes a cut. None if the parts are in another life, or have ended.
+    fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
+        self.play_faults()?;
+        self.clear()?;
+        self.write_unwritten()?;
+        self.lacks_records |= self.store.has_lost() || cut.note.off_disk != self.note.off_disk;
+        if self.lacks_records || self.rewrite.is_none() && self.store.wants_rewrite() {
+            self.store.begin_rewrite()?;
+            let is_urgent = std::mem::take(&mut self.lacks_records);
+            self.rewrite = Some(Rewrite::begin(cut.number, is_urgent));
+            self.note.off_disk.clone_from(&cut.note.off_disk);
+            // The old files have the last note, too.
+            self.has_records = true;
+        }
+        let Some(ends) = self.copy(cut)? else {
+            return Ok(None);
+        };
+        let holds_removals = ends.iter().any(|end| end.oldest_held.is_some());
+        let written = cut.written(self.has_records, holds_removals);
+        if self.has_records || written.note != self.note {
+            self.write_note(&written.note)?;
+        }
+        if let Some(rewrite) = &mut self.rewrite
+            && rewrite.ends_with(cut.number, &ends)
+        {
+            self.store.end_rewrite()?;
+            self.rewrite = None;
+        }
+        Ok(Some(written))
+    }
+
+    /// Has the parts copy their changes, and writes the batches. Returns how the parts have ended the cut, if all have.
+    fn copy(&mut self, cut: &Cut) -> Result<Option<Vec<CutEnd>>, Error> {
+        let (back, jobs) = channel();
+        let (cut, walk) = (Arc::new(cut.clone()), self.rewrite.map(|it| it.walk()));
+        for part in &self.parts {
+            let batch = self.spare.pop().unwrap_or_default();
+            let job = Job::new(part.index, Arc::clone(&cut), walk, batch, back.clone());
+            part.inbox.push(ToPart::Cut(Box::new(job)));
+        }
+        drop(back);
+        let (mut ends, mut result) = (Vec::new(), Ok(()));
+        // This ends when no job is left, also if a part drops its job.
+        for mut job in jobs {
+            self.unwritten.push_back(std::mem::take(&mut job.batch));
+            result = result.and_then(|()| self.write_unwritten());
+            match job.outcome {
+                Outcome::Ended(end) => {
+                    self.lacks_records |= end.has_lost_track;
+                    ends.push(end);
+                }
+                Outcome::Unfinished if result.is_ok() => {
+                    job.batch = self.spare.pop().unwrap_or_default();
+                    self.parts[job.part].inbox.push(ToPart::Cut(job));
+                }
+                Outcome::Unfinished | Outcome::Void => {}
+            }
+        }
+        result.map(|()| (ends.len() == PARTS && !self.lacks_records).then_some(ends))
+    }
+
+    fn write_unwritten(&mut self) -> Result<(), Error> {
+        while let Some(batch) = self.unwritten.front_mut() {
+            self.store.write(batch)?;
+            self.has_records |= !batch.is_empty();
+            batch.clear();
+            self.spare.extend(self.unwritten.pop_front());
+        }
+        Ok(())
+    }
+
+    fn write_note(&mut self, note: &Note) -> Result<(), Error> {
+        self.store.write(&Batch::of_note(note))?;
+        if !self.gauges.is_off.load(Relaxed) {
+            self.store.sync()?;
+        }
+        if note.types != self.note.types {
+            lock(&self.gauges.types).clone_from(&note.types);
+        }
+        self.note.clone_from(note);
+        self.has_records = false;
+        Ok(())
+    }
+
+    /// Carries out an [`Order::Clear`], if one is left.
+    fn clear(&mut self) -> Result<(), Error> {
+        let Some((note, sets_aside)) = self.to_clear.clone() else {
+            return Ok(());
+        };
+        if let Some(aside) = self.store.clear(sets_aside)? {
+            let aside = aside.display();
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}; remove that if nothing is missing");
+        }
+        self.to_clear = Some((note.clone(), false));
+        self.unwritten.clear();
+        (self.rewrite, self.lacks_records) = (None, false);
+        self.write_note(&note)?;
+        self.to_clear = None;
+        Ok(())
+    }
+
+    /// Logs when the disk begins and ceases to fail.
+    fn tell<T>(&mut self, result: Result<T, Error>) -> Option<T> {
+        self.gauges.bytes.store(self.store.bytes(), Relaxed);
+        let trouble = result.as_ref().err().map(Error::to_string);
+        let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
+        match (before, trouble) {
+            (None, Some(trouble)) => {
+                warn!(target: TARGET, node = %self.node, "the disk of this node takes nothing: {trouble}; answers go on, and the disk catches up when it can")
+            }
+            (Some(_), None) => {
+                info!(target: TARGET, node = %self.node, "the disk of this node has caught up");
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+        result.ok()
+    }
+
+    fn end(&mut self, last: Last) -> bool {
+        let ended = match last {
+            _ if self.gauges.is_off.load(Relaxed) => Ok(()),
+            Last::Nothing => Ok(()),
+            Last::Delete => self.store.clear(false).map(drop),
+            Last::Close => self.close(),
+            Last::SetAside => self.close().and(self.set_aside()),
+        };
+        if let Err(error) = &ended {
+            warn!(target: TARGET, node = %self.node, "the disk of this node lacks the last changes: {error}");
+        }
+        ended.is_ok()
+    }
+
+    /// Writes one more cut, with the note of the last one. A node that was no member has nothing to write.
+    fn close(&mut self) -> Result<(), Error> {
+        let Some(mut cut) = self.last_cut.take() else {
+            return Ok(());
+        };
+        cut.number += 1;
+        cut.note.changes = cut.note.changes.max(self.note.changes);
+        match self.cut(&cut)? {
+            Some(_) => self.store.close(),
+            None => Ok(()),
+        }
+    }
+
+    fn set_aside(&mut self) -> Result<(), Error> {
+        if let Some(aside) = self.store.clear(self.note.changes > 0)? {
+            let aside = aside.display();
+            warn!(target: TARGET, node = %self.node, "this node has left for good, and no other one has taken its records: they are set aside in {aside}");
+        }
+        Ok(())
+    }
+
+    /// For tests of the program: the file `fault` in the folder makes the disk `full`, or `slow`.
+    fn play_faults(&self) -> Result<(), Error> {
+        if !cfg!(debug_assertions) {
+            return Ok(());
+        }
+        let fault = || std::fs::read_to_string(self.store.place().dir().join("fault"));
+        while fault().is_ok_and(|fault| fault == "slow") {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        match fault().is_ok_and(|fault| fault == "full") {
+            true => Err(Error::Crowded(0)),
+            false => Ok(()),
+        }
+    }
+}

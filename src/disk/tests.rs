@@ -1,0 +1,1 @@
+//! What a node counts on, with real files.

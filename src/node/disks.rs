@@ -1,0 +1,107 @@
+//! What a program and an operator can ask of the disks of a cluster.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::Node;
+use crate::actors::messages::{ToDisks, ToMembers};
+use crate::error::{DiskError, Stopped, waits_for};
+use crate::info::DiskInfo;
+use crate::protocol::disks::{Input, Standing};
+use crate::protocol::members::Status;
+use crate::protocol::types::NodeName;
+
+impl Node {
+    /// How far the [disk](super::NodeBuilder::disk) of each member is, sorted by name. Empty if no member has one, and while this node
+    /// is in no cluster that answers.
+    pub fn disks(&self) -> Vec<DiskInfo> {
+        let standings = self.shared.standings.borrow().1.clone();
+        let info = |standing: Standing| {
+            let own = self
+                .shared
+                .writer()
+                .filter(|_| standing.node == *self.name());
+            DiskInfo {
+                behind: standing.behind.map(|ms| Duration::from_millis(ms.0)),
+                has_all_copies: standing.has_all,
+                is_given_up: standing.is_given_up,
+                bytes: own.map(|writer| writer.bytes()),
+                trouble: own.and_then(|writer| writer.trouble()),
+                node: standing.node,
+            }
+        };
+        standings.into_iter().map(info).collect()
+    }
+
+    /// Waits until the next node may be stopped: this node serves, all copies are in place, and each member that has a disk has its
+    /// copies there. In a rolling restart, call this on the node that was started last.
+    ///
+    /// # Errors
+    /// [`DiskError::NotSafe`] if that takes longer than `patience`, or this node leaves.
+    pub async fn wait_safe(&self, patience: Duration) -> Result<(), DiskError> {
+        let (mut info, mut standings) = (
+            self.shared.info.subscribe(),
+            self.shared.standings.subscribe(),
+        );
+        let safe = async {
+            while self.danger().is_some() && !self.is_leaving() {
+                tokio::select! {
+                    _ = info.changed() => {}
+                    _ = standings.changed() => {}
+                }
+            }
+        };
+        let _ = timeout(patience, safe).await;
+        self.danger().map(DiskError::NotSafe).map_or(Ok(()), Err)
+    }
+
+    /// Stops all members of the cluster together. They answer the calls that are under way, write everything to their disks, and hand
+    /// nothing over. When all are started again, the cluster goes on where it stopped.
+    ///
+    /// This returns when this node has stopped. On the other nodes, [`stopped`](Self::stopped) returns. A member that cannot be reached
+    /// goes on running, and answers nobody.
+    ///
+    /// # Errors
+    /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotWritten`]: all have stopped.
+    pub async fn stop_all(&self) -> Result<(), DiskError> {
+        let disks = self.disks();
+        let names = |is_it: fn(&DiskInfo) -> bool| -> Vec<NodeName> {
+            let named = disks.iter().filter(|disk| is_it(disk));
+            named.map(|disk| disk.node.clone()).collect()
+        };
+        let (without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
+        if !without.is_empty() {
+            return Err(DiskError::NoDisk(without));
+        } else if self.shared.writer().is_none() {
+            return Err(DiskError::NoDisk(self.view().members));
+        } else if !given_up.is_empty() {
+            return Err(DiskError::GivenUp(given_up));
+        }
+        let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));
+        self.shared.members.push(order);
+        match self.life.departed().await {
+            Stopped::Left(Ok(())) => Ok(()),
+            Stopped::Left(Err(_)) | Stopped::Failed(_) => Err(DiskError::NotWritten),
+        }
+    }
+
+    /// Why the next node should not be stopped now.
+    fn danger(&self) -> Option<String> {
+        let (view, epoch) = (self.view(), self.shared.standings.borrow().0);
+        let disks = self.disks();
+        let lacks =
+            |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);
+        Some(match view.status {
+            Status::Serving if !disks.is_empty() && epoch != view.epoch => {
+                "the view changes".to_owned()
+            }
+            Status::Serving => disks.iter().find(lacks)?.to_string(),
+            Status::Syncing => "copies are still being made".to_owned(),
+            Status::Alone => "this node is alone".to_owned(),
+            Status::Leaving => "this node leaves".to_owned(),
+            Status::Refusing => "this node refuses, since something may be lost".to_owned(),
+            Status::Joining | Status::Suspended => waits_for(&view.waiting_for),
+        })
+    }
+}

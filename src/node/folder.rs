@@ -1,0 +1,109 @@
+//! Opens the folder of a node that starts, and says what to do if that fails.
+
+use std::path::Path;
+
+use crate::actors::journal::TARGET;
+use crate::disk::{Contents, Error, Limit, Place, Store};
+use crate::error::StartError;
+use crate::log::warn;
+use crate::protocol::disks::Folder;
+use crate::protocol::types::NodeName;
+
+/// What the builder was told about the disk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Disk {
+    pub(super) is_on: bool,
+    pub(super) limit: Limit,
+    /// Whether the end of the node takes all that was not synced.
+    pub(super) plays_power_cuts: bool,
+}
+
+/// What the node does with the records that it finds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Purpose {
+    /// It brings them to its cluster, which has other copies.
+    Member,
+    /// It sets them aside.
+    Anew,
+    /// It has the only copy.
+    Solo,
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self {
+            is_on: false,
+            limit: Limit::DEFAULT,
+            plays_power_cuts: false,
+        }
+    }
+}
+
+impl Disk {
+    /// Opens the folder of that node in the directory `data`, if the node has a disk. This blocks until all files are checked.
+    pub(super) fn open(
+        self,
+        data: &Path,
+        node: &NodeName,
+        purpose: Purpose,
+    ) -> Result<Option<(Store, Folder)>, StartError> {
+        if !self.is_on {
+            return Ok(None);
+        }
+        if self.limit.0 < Limit::MIN.0 {
+            return Err(StartError::Other(format!(
+                "the records on disk need at least {} bytes; give more (NodeBuilder::disk_max, --disk-max)",
+                Limit::MIN.0
+            )));
+        }
+        let mut store = Store::new(Place::take(data, node).map_err(refused)?, self.limit);
+        if self.plays_power_cuts {
+            store.play_power_cuts();
+        }
+        let contents = match (store.open(), purpose) {
+            (Err(error @ Error::Damaged(_)), Purpose::Member | Purpose::Anew) => {
+                set_aside(&mut store, node, &error.to_string())?
+            }
+            (Ok(contents), Purpose::Anew) if contents.found.has_records => {
+                set_aside(&mut store, node, "this node begins anew")?
+            }
+            (Ok(_), Purpose::Anew) => store
+                .clear(false)
+                .map(|_| Contents::default())
+                .map_err(refused)?,
+            (contents, _) => contents.map_err(refused)?,
+        };
+        if purpose == Purpose::Solo && contents.found.note.members().count() > 1 {
+            return Err(StartError::Other(format!(
+                "{} belongs to a cluster, and has only a part of its servers; start this node without 'solo', or give it another name",
+                store.place().dir().display()
+            )));
+        }
+        let folder = Folder::new(store.place().id(), contents.found);
+        Ok(Some((store, folder)))
+    }
+}
+
+fn set_aside(store: &mut Store, node: &NodeName, why: &str) -> Result<Contents, StartError> {
+    if let Some(aside) = store.clear(true).map_err(refused)? {
+        let aside = aside.display();
+        warn!(target: TARGET, %node, "{why}: the records are set aside in {aside}, and this node starts with an empty folder");
+    }
+    Ok(Contents::default())
+}
+
+fn refused(error: Error) -> StartError {
+    let advice = match &error {
+        Error::Locked(_) => "stop that node, or give this one another name",
+        Error::Later { .. } => {
+            "nothing was changed; start the later release, or name another data directory"
+        }
+        Error::Damaged(_) => {
+            "nothing was changed; put a copy of the folder in its place, or move the folder away to begin empty"
+        }
+        Error::Io { .. } | Error::AtLimit(_) | Error::Crowded(_) => {
+            "let this user read and write there, or name another data directory (--data)"
+        }
+    };
+    StartError::Other(format!("{error}; {advice}"))
+}

@@ -1,0 +1,79 @@
+//! What the end of a node means for its disk.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::actors::journal::TARGET;
+use crate::actors::messages::{ToDisks, ToMembers};
+use crate::actors::shared::Shared;
+use crate::actors::writer::{Last, Order};
+use crate::error::Stopped;
+use crate::log::warn;
+use crate::protocol::disks::{Ending, Input};
+use crate::protocol::members::Failure;
+
+/// How long the calls that are under way may take before the node says that it stops.
+const CLIENTS_MAX: Duration = Duration::from_millis(500);
+
+/// Waits until the rules of the disks have come so far with the end of this node.
+pub(super) async fn reached(shared: &Shared, ending: Ending) {
+    let mut endings = shared.ending.subscribe();
+    // The sender lives in `shared`.
+    let _ = endings.wait_for(|it| *it >= Some(ending)).await;
+}
+
+/// Whether all members stop together.
+pub(super) fn stop_together(shared: &Shared) -> bool {
+    *shared.ending.borrow() == Some(Ending::Together)
+}
+
+/// Tells the members that this node stops. Returns if they do not all stop, so that this node has to hand over.
+pub(super) async fn announce(shared: &Shared) {
+    let answered = async {
+        while shared.parts.iter().any(|part| part.load.clients() > 0) {
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let _ = timeout(CLIENTS_MAX, answered).await;
+    let stopping = ToDisks::Input(Input::Stopping);
+    shared.members.push(ToMembers::Disk(stopping));
+    let mut endings = shared.ending.subscribe();
+    let _ = endings.wait_for(|it| *it == Some(Ending::HandsOver)).await;
+}
+
+/// Writes the last cut of a node that nobody reaches any more, or empties the folder of one that has left for good. Returns why the
+/// node has stopped: a leave has failed if neither this disk nor another node has everything.
+pub(super) async fn close(
+    shared: &Shared,
+    why: Stopped,
+    for_good: bool,
+    until: Instant,
+) -> Stopped {
+    let Some(writer) = shared.writer() else {
+        return why;
+    };
+    let has_heirs = shared.info.borrow().members.len() > 1
+        && !shared.standings.borrow().1.is_empty()
+        && !stop_together(shared);
+    let is_handed_over = has_heirs && why == Stopped::Left(Ok(()));
+    let last = match why {
+        Stopped::Failed(_) => Last::Nothing,
+        Stopped::Left(_) if for_good && is_handed_over => Last::Delete,
+        Stopped::Left(_) if for_good => Last::SetAside,
+        Stopped::Left(_) => Last::Close,
+    };
+    let (port, ended) = oneshot::channel();
+    writer.order(Order::End(last, port));
+    let ended = timeout_at(until, ended).await;
+    if ended.is_err() {
+        warn!(target: TARGET, node = %shared.name, "the disk of this node is too slow, and may lack the last changes");
+    }
+    match why {
+        Stopped::Left(Ok(())) if !is_handed_over && ended != Ok(Ok(true)) => {
+            Stopped::Left(Err(Failure::NotHandedOver))
+        }
+        why => why,
+    }
+}

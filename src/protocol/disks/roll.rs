@@ -1,0 +1,246 @@
+//! Compares the notes of the folders that are there: whose records count, who is missing, and whether something may be lost.
+//!
+//! Rule: **Roll** (disks).
+//!
+//! Generation and version order the copies of a server, so the records of any folders can be put together. Only a deleted server
+//! would come back, if its blank is gone. Hence:
+//!
+//! - *Records count if their folder was purged at the latest horizon, or later.* The memory of a node that has not stopped counts if
+//!   its view is that late.
+//! - *The members of the latest view are waited for*, since each may have the last changes. A member is known by its folder. A folder
+//!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
+//! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
+//!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
+//!
+//! [`Roll`] is a function of the folders. It has no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::note::{Folder, Note, Seat};
+use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::site::{self, Site};
+use crate::protocol::types::{ClusterId, Epoch, FolderId, NodeId, NodeName};
+
+/// The folders that are there, and what they say together.
+#[derive(Debug)]
+pub struct Roll<'a> {
+    cluster: ClusterId,
+    /// Each folder with the life that has it now.
+    there: Vec<(&'a NodeId, &'a Folder)>,
+    /// The members of the base, and all members since.
+    seats: Vec<Seat>,
+    latest: Epoch,
+    base: Epoch,
+    horizon: Epoch,
+    backups: usize,
+    planted: Planted,
+}
+
+/// Why a folder is waited for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Absence {
+    /// Its node is not there.
+    NotThere,
+    /// A node of that name is there, with an empty folder or another one.
+    OtherFolder,
+    /// The folder is there, but has less than it had.
+    OldCopy,
+}
+
+impl<'a> Roll<'a> {
+    /// Compares these folders. Those of other clusters have nothing that counts.
+    pub fn of(cluster: ClusterId, there: Vec<(&'a NodeId, &'a Folder)>, planted: Planted) -> Self {
+        let notes = || {
+            let notes = there.iter().map(|(_, folder)| folder.note());
+            notes.filter(|note| note.is_of(cluster))
+        };
+        let latest_of = |epoch: fn(&Note) -> Epoch| notes().map(epoch).max().unwrap_or_default();
+        let (latest, base) = (latest_of(|it| it.epoch), latest_of(|it| it.base));
+        let from = match planted.has(Defect::LossFromLatest) {
+            true => latest,
+            false => base,
+        };
+        let mut seats = merged(notes());
+        seats.retain(|seat| seat.until >= from);
+        // If the number has changed since the base, some copies were placed by the lower one.
+        let backups = notes().filter(|it| it.epoch >= base).map(|it| it.backups);
+        Self {
+            horizon: latest_of(|it| it.horizon),
+            backups: backups.min().unwrap_or_default() as usize,
+            cluster,
+            there,
+            seats,
+            latest,
+            base,
+            planted,
+        }
+    }
+
+    /// Whether no folder has been in the cluster.
+    pub fn is_empty(&self) -> bool {
+        self.latest == Epoch(0)
+    }
+
+    /// The members of the base, and all members since.
+    pub fn seats(&self) -> &[Seat] {
+        &self.seats
+    }
+
+    /// The latest epoch of which a note or a record knows.
+    pub fn last_epoch(&self) -> Epoch {
+        let ours = self
+            .there
+            .iter()
+            .filter(|(_, it)| it.note().is_of(self.cluster));
+        let generations = ours.map(|(_, folder)| folder.found.generation);
+        generations.fold(self.latest, Epoch::max)
+    }
+
+    /// The lives whose records count.
+    pub fn disks(&self) -> Vec<NodeId> {
+        self.lives(|folder| self.has_disk(folder))
+    }
+
+    /// The lives whose memories count.
+    pub fn memories(&self) -> Vec<NodeId> {
+        self.lives(|folder| self.has_memory(folder))
+    }
+
+    /// Whether some node has not stopped since its last view.
+    pub fn has_survivor(&self) -> bool {
+        self.there.iter().any(|(_, folder)| folder.has_memory)
+    }
+
+    /// The members that do not bring all that they had, the last life of each.
+    pub fn missing(&self) -> Vec<&Seat> {
+        let missing = self.seats.iter().filter(|seat| !self.is_brought(seat));
+        let by_holder: BTreeMap<_, _> = missing.map(|seat| (holder(seat), seat)).collect();
+        by_holder.into_values().collect()
+    }
+
+    /// Whether some server may have had all its copies on the missing members.
+    pub fn is_lossy(&self) -> bool {
+        let missing = self.missing();
+        if missing.is_empty() {
+            return false;
+        }
+        // A folder that was emptied after the base has only what has reached it since.
+        let is_whole = |seat: &Seat| {
+            self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
+        };
+        // A majority that is missing may have gone on in a view that nobody here knows.
+        let (brought, members) = self.count_members(|seat| self.is_brought(seat));
+        !self.seats.iter().any(is_whole) || 2 * brought < members || !self.stands(&missing)
+    }
+
+    /// The folders to wait for.
+    pub fn awaited(&self) -> Vec<(&Seat, Absence)> {
+        let is_lossy = self.is_lossy();
+        let is_needed = |seat: &&Seat| {
+            is_lossy || seat.until == self.latest && !self.planted.has(Defect::LatestUnawaited)
+        };
+        let needed = self.missing().into_iter().filter(is_needed);
+        needed
+            .filter_map(|seat| Some((seat, self.absence(seat)?)))
+            .collect()
+    }
+
+    /// Whether the cluster loses nothing but the last changes without the missing, and most members of the latest view are there.
+    pub fn has_enough(&self) -> bool {
+        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
+        !self.is_lossy() && 2 * there > members
+    }
+
+    fn has_disk(&self, folder: &Folder) -> bool {
+        let note = folder.note();
+        let is_fresh = note.purged >= self.horizon || self.planted.has(Defect::StaleFolderCounts);
+        note.is_of(self.cluster) && is_fresh && folder.is_read != Some(false)
+    }
+
+    fn has_memory(&self, folder: &Folder) -> bool {
+        let note = folder.note();
+        folder.has_memory && note.is_of(self.cluster) && note.epoch >= self.horizon
+    }
+
+    /// Whether what that member had is there, but for its last changes.
+    fn is_brought(&self, seat: &Seat) -> bool {
+        self.there.iter().any(|(life, folder)| {
+            let is_on_disk = self.has_disk(folder)
+                && folder.note().begun <= seat.until
+                && !self.is_behind(folder, seat);
+            let is_in_memory = **life == seat.life && self.has_memory(folder);
+            seat.folder == Some(folder.id) && (is_on_disk || is_in_memory)
+        })
+    }
+
+    fn is_behind(&self, folder: &Folder, seat: &Seat) -> bool {
+        folder.note().changes < seat.changes && !self.planted.has(Defect::OldCopyUnseen)
+    }
+
+    /// None if nothing better can come.
+    fn absence(&self, seat: &Seat) -> Option<Absence> {
+        seat.folder?;
+        if let Some(folder) = self.folders_of(seat).next() {
+            return (self.is_behind(folder, seat) && !seat.was_given_up)
+                .then_some(Absence::OldCopy);
+        }
+        let is_named = |(life, _): &(&NodeId, &Folder)| life.name == seat.life.name;
+        Some(match self.there.iter().any(is_named) {
+            true => Absence::OtherFolder,
+            false => Absence::NotThere,
+        })
+    }
+
+    /// Whether each server has a copy left: see `placement.rs`.
+    fn stands(&self, missing: &[&Seat]) -> bool {
+        let holders: BTreeSet<_> = self.seats.iter().map(holder).collect();
+        let machines = || {
+            let gone: Option<Vec<Site>> = missing.iter().map(|seat| seat.site).collect();
+            // Only the members of the base have had copies of everything.
+            let of_base = self.seats.iter().filter(|seat| {
+                !self.is_brought(seat)
+                    || self.folders_of(seat).any(|it| it.note().begun <= self.base)
+            });
+            let all: Option<Vec<Site>> = of_base.map(|seat| seat.site).collect();
+            Some(site::stands(self.backups, &gone?, &all?))
+        };
+        missing.len() <= self.backups && missing.len() < holders.len()
+            || machines().unwrap_or(false)
+    }
+
+    /// For how many members of the latest view that holds, and how many there are.
+    fn count_members(&self, holds: impl Fn(&Seat) -> bool) -> (usize, usize) {
+        let members = || self.seats.iter().filter(|seat| seat.until == self.latest);
+        (members().filter(|it| holds(it)).count(), members().count())
+    }
+
+    fn folders_of(&self, seat: &Seat) -> impl Iterator<Item = &Folder> {
+        let folders = self.there.iter().map(|(_, folder)| *folder);
+        folders.filter(move |folder| seat.folder == Some(folder.id))
+    }
+
+    fn lives(&self, counts: impl Fn(&Folder) -> bool) -> Vec<NodeId> {
+        let counting = self.there.iter().filter(|(_, folder)| counts(folder));
+        let lives: BTreeSet<&NodeId> = counting.map(|(life, _)| *life).collect();
+        lives.into_iter().cloned().collect()
+    }
+}
+
+/// The seats of all notes, each with the latest that any of them knows, in the order in which the members have left.
+fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
+    let mut seats: BTreeMap<&NodeId, Seat> = BTreeMap::new();
+    for seat in notes.flat_map(|note| &note.seats) {
+        let known = seats.entry(&seat.life).or_insert_with(|| seat.clone());
+        known.until = known.until.max(seat.until);
+        (known.changes, known.was_given_up) =
+            (known.changes, known.was_given_up).max((seat.changes, seat.was_given_up));
+    }
+    let mut seats: Vec<Seat> = seats.into_values().collect();
+    seats.sort_by_key(|seat| seat.until);
+    seats
+}
+
+/// What several lives of one member have in common: the folder, or else the name.
+fn holder(seat: &Seat) -> Result<FolderId, &NodeName> {
+    seat.folder.ok_or(&seat.life.name)
+}

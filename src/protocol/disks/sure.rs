@@ -1,0 +1,74 @@
+//! Decides when the answers that clients of this node have got are on disk.
+//!
+//! Rule: **Sure answers** (disks).
+//!
+//! An answer comes when the owner and the keepers have the change in memory. A round that begins then brings the change to their
+//! disks. The round asks all members, since the node of the client need not know where the server is, and the server may move. One
+//! disk would not do: its machine may be the one that never comes back.
+//!
+//! If the view has changed since the call, a keeper may be gone, so the round waits for the barrier. If the cluster has gone on from
+//! its disks or after a loss meanwhile, the change itself may be gone.
+//!
+//! [`Sure`] owns the one wait that is under way. It begins a round, and hurries the next cut.
+
+use super::cuts::Cuts;
+use super::interface::Effect;
+use super::rounds::Rounds;
+use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::types::Epoch;
+use crate::protocol::view::View;
+
+/// The answers that wait for the disks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Sure {
+    /// The epoch of their first call. None if no answer waits.
+    since: Option<Epoch>,
+    /// The round that they wait for, and the cut of this node.
+    awaited: Option<(u64, u64)>,
+}
+
+impl Sure {
+    pub(super) fn begin(&mut self, since: Epoch) {
+        (self.since, self.awaited) = (Some(since), None);
+    }
+
+    /// Forgets the round, which a new view voids.
+    pub(super) fn install(&mut self) {
+        self.awaited = None;
+    }
+
+    /// Ends the wait, although the answers may not be on disk.
+    pub(super) fn fail(&mut self, out: &mut Vec<Effect>) {
+        out.extend(self.since.take().map(|_| Effect::Sure(false)));
+    }
+
+    pub(super) fn drive(
+        &mut self,
+        view: &View,
+        is_synced: bool,
+        cuts: Option<&mut Cuts>,
+        rounds: &mut Rounds,
+        planted: Planted,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(since) = self.since else { return };
+        let restored = view.restored().map(|restored| restored.epoch);
+        let is_unbroken =
+            !view.waits() && view.lost_at().max(restored.unwrap_or_default()) <= since;
+        let all_work = view.has_folders() && rounds.disks().all(|it| !it.is_given_up);
+        let cuts = cuts.filter(|cuts| cuts.is_attached() && !cuts.is_given_up());
+        let Some(cuts) = cuts.filter(|_| is_unbroken && all_work) else {
+            return self.fail(out);
+        };
+        if self.awaited.is_none() && (since == view.epoch || is_synced) {
+            self.awaited = Some((rounds.ask(true), cuts.hurry()));
+        }
+        let is_written = |(round, cut)| {
+            cuts.has_written(cut) && (rounds.is_answered(round) || planted.has(Defect::SureOnOne))
+        };
+        if self.awaited.is_some_and(is_written) {
+            *self = Self::default();
+            out.push(Effect::Sure(true));
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Scenes of the disks of several nodes.

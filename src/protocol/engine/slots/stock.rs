@@ -1,0 +1,73 @@
+//! The records that a part gets from its disk. The thread that reads the disk builds the table, so that the part only has to take it.
+
+use std::collections::BTreeMap;
+
+use super::inventory::Inventory;
+use super::slot::{Rec, Slot};
+use super::sweep::GiveUp;
+use crate::protocol::engine::effect::Effects;
+use crate::protocol::snapshot::is_blank;
+use crate::protocol::types::{Epoch, Key, Kind};
+
+/// What a disk has for one part: records without owners.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Stock {
+    inventory: Inventory,
+    /// Whether the slots that the part has in memory are outdated.
+    replaces_memory: bool,
+}
+
+impl Stock {
+    /// Adds a record, in the place of the one that the disk had before it.
+    pub fn put(&mut self, key: &Key, gen_: Epoch, ver: u64, data: &[u8]) {
+        let rec = Rec::without_owner(gen_, ver, data);
+        self.inventory.insert(key, Slot::Rec(rec));
+    }
+
+    /// Removes a record.
+    pub fn remove(&mut self, key: &Key) {
+        self.inventory.remove(key);
+    }
+
+    /// Adds to `counts` how many servers of each type the stock has.
+    pub fn count(&self, counts: &mut BTreeMap<Kind, u64>) {
+        for (key, slot) in self.inventory.table().contents() {
+            *counts.entry(key.kind()).or_default() += u64::from(!is_blank(slot.data()));
+        }
+    }
+
+    /// Prepares the stock for its part: drops the records of these types, and says whether the memory of the part counts.
+    #[must_use]
+    pub fn for_part(mut self, off_disk: &[Kind], has_memory: bool) -> Self {
+        if !off_disk.is_empty() {
+            let keys = self.inventory.table().unsorted().map(|(key, _)| key);
+            let keys: Vec<Key> = keys.filter(|key| off_disk.contains(&key.kind())).collect();
+            keys.iter().for_each(|key| self.remove(key));
+        }
+        self.replaces_memory = !has_memory;
+        self
+    }
+
+    /// Takes the place of what a part has in `memory`, and keeps the later of two copies. The part gives up all its servers, since a
+    /// disk may have a later state of any of them.
+    pub(super) fn replace(
+        self,
+        memory: &mut Inventory,
+        give_up: GiveUp<'_>,
+        out: &mut dyn Effects,
+    ) {
+        let mut inventory = self.inventory;
+        inventory.follow_changes();
+        for (key, slot) in std::mem::replace(memory, inventory).into_slots() {
+            let (gen_, ver) = slot.version();
+            let is_later = |on_disk: &Slot| on_disk.version() > (gen_, ver);
+            if !self.replaces_memory && !memory.table().get(&key).is_some_and(is_later) {
+                let rec = Rec::without_owner(gen_, ver, slot.data());
+                memory.insert(&key, Slot::Rec(rec));
+            }
+            if let Slot::Own(own) = slot {
+                give_up(&key, *own, out);
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Drives the rules of the disks, and carries out what `restore.rs` decides.
+
+use super::Members;
+use crate::protocol::disks::{self, Ending};
+use crate::protocol::members::admission::twin_of;
+use crate::protocol::members::interface::{Effect, Wait};
+use crate::protocol::members::messages::Role;
+use crate::protocol::members::restore;
+use crate::protocol::types::{NodeId, NodeName};
+
+impl Members {
+    /// The nodes that this one waits for because of a folder, and why.
+    pub fn waits(&self) -> Vec<(NodeName, Wait)> {
+        let (facts, folders) = (&self.facts, self.folders());
+        if let Role::Follows(leader) = &facts.role {
+            let view = self.greetings.of(leader).and_then(|it| it.view.as_ref());
+            let twin = view.and_then(|view| twin_of(&facts.me, view));
+            let twin = twin.filter(|twin| facts.links.contains(&twin.id));
+            return Vec::from_iter(twin.map(|it| (it.id.name.clone(), Wait::HasSameFolder)));
+        }
+        let awaited = self.restore.awaited(folders).into_iter();
+        let mut waits = Vec::from_iter(awaited.map(|(life, why)| (life.name, Wait::Absent(why))));
+        if waits.is_empty() && facts.view.waits() {
+            waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
+        }
+        waits
+    }
+
+    /// Lets the rules of the disks act, and tells the members what they must know at once.
+    pub(super) fn drive_disks(&mut self, out: &mut Vec<Effect>) {
+        let mut effects = Vec::new();
+        let untold = self
+            .disks
+            .drive(self.facts.now, &self.facts.view, &mut effects);
+        for id in untold
+            .iter()
+            .filter(|id| self.facts.links.contains(id))
+            .collect::<Vec<_>>()
+        {
+            self.pinger().ping(id, out);
+        }
+        self.note_records();
+        // Nobody gets a farewell: the others would take it for a loss, and begin to move copies.
+        if effects.contains(&disks::Effect::End(Ending::Together)) {
+            self.stopped = true;
+            self.serving.stop(out);
+        }
+        out.extend(effects.into_iter().map(Effect::Disk));
+    }
+
+    /// Shows the rules of the disks the view that was just installed.
+    pub(super) fn install_disks(&mut self, out: &mut Vec<Effect>) {
+        let (facts, mut effects) = (&self.facts, Vec::new());
+        self.disks
+            .install(facts.now, &facts.me.id, &facts.view, &mut effects);
+        self.restore.install(&facts.view, self.disks.folder());
+        out.extend(effects.into_iter().map(Effect::Disk));
+    }
+
+    /// Ends the wait for the lives whose folders others have now, and for those that have been waited for long enough.
+    pub(super) fn end_waits(&mut self, out: &mut Vec<Effect>) {
+        let mut restore = std::mem::take(&mut self.restore);
+        let replaced = restore.replaced(self.folders(), &self.health);
+        let given_up = restore.give_up(self.folders());
+        self.restore = restore;
+        let given_up = given_up
+            .iter()
+            .filter_map(|life| self.silent_life_of(&life.name));
+        for life in given_up.chain(replaced).collect::<Vec<_>>() {
+            self.contacts.forget(&life);
+            if self.facts.view.contains(&life) {
+                self.mark_dead(life, out);
+            }
+        }
+    }
+
+    /// Splits the names of a `forget`. Returns the lives whose folders it ends the wait for, and the names that it declares dead. A
+    /// node that runs without its folder is not dead.
+    pub(super) fn split_forget(&self, names: &[NodeName]) -> (Vec<NodeId>, Vec<NodeName>) {
+        let (folders, facts) = (self.folders(), &self.facts);
+        let awaited = self.restore.awaited(folders);
+        let is_only_awaited = |name: &&NodeName| {
+            let runs = facts.links.has_name(name) || **name == facts.me.id.name;
+            let is_known = self.contacts.last_life(name).is_some();
+            awaited.iter().any(|(life, _)| life.name == **name) && (runs || !is_known)
+        };
+        let lives = names.iter().flat_map(|it| restore::lives_of(folders, it));
+        let dead = names.iter().filter(|name| !is_only_awaited(name));
+        (lives.collect(), dead.cloned().collect())
+    }
+
+    /// Lets the facts say of which cluster the folder has records.
+    pub(super) fn note_records(&mut self) {
+        let found = self.disks.folder().map(|folder| &folder.found);
+        let found = found.filter(|found| found.has_records);
+        self.facts.has_records_of = found.and_then(|found| Some(found.note.mark()?.cluster));
+    }
+
+    /// The last known life of that name, unless this node hears a node of that name.
+    fn silent_life_of(&self, name: &NodeName) -> Option<NodeId> {
+        let facts = &self.facts;
+        let member = facts.view.named(name).map(|member| &member.id);
+        let is_heard = facts.links.has_name(name)
+            || *name == facts.me.id.name
+            || member.is_some_and(|id| self.health.heard_lately(facts, id));
+        let last = member.max(self.contacts.last_life(name));
+        last.filter(|_| !is_heard).cloned()
+    }
+}

@@ -1,0 +1,274 @@
+//! Brings a cluster back from its folders: after a stop of all, and when the memories may have lost something.
+//!
+//! ```text
+//!   founded, and a folder has been in the cluster ──┐
+//!   too many members vanish ────────────────────────┴─▶ the view waits ──▶ restored ──▶ barrier, as in any view
+//!                                                       answers nobody,    all members take their
+//!                                                       admits, reads      records at once
+//! ```
+//!
+//! Rule: **Restore** (disks).
+//!
+//! A view that *waits* is agreed like any other, so a newcomer knows that it must not answer. The parts do not install it. Its members
+//! read their folders, and show them to each other in their greetings. When the [`Roll`] of these folders waits for nobody, a member
+//! proposes the view that goes on. If members brought their records one by one, the first two would answer with old states.
+//!
+//! A folder is waited for until an operator forgets its node. If the others have everything, they wait for [`PATIENCE`] only. This is
+//! so for one missing member, or for several that are known not to run: two may have gone on with a vote that a third has forgotten.
+//!
+//! A node that shows the folder of a former member has taken its place, whatever it is called now.
+//!
+//! [`Restore`] owns whom nobody waits for, and who had which folder. [`Folders`] lists what the rule reads.
+
+use std::collections::BTreeSet;
+
+use super::contacts::Contacts;
+use super::facts::Facts;
+use super::greetings::Greetings;
+use super::health::Health;
+use super::messages::{Greeting, Role};
+use super::sound::LINKS_MAX;
+use crate::protocol::defect::Defect;
+use crate::protocol::disks::{Absence, Folder, Roll};
+use crate::protocol::types::{ClusterId, FolderId, Millis, NodeId, NodeName, OnPossibleLoss};
+use crate::protocol::view::{Restored, View};
+
+/// For how long the others wait for a member if they have everything.
+pub(super) const PATIENCE: Millis = Millis(60_000);
+
+/// What a node remembers while it waits for folders. It outlasts a life. The sets have at most [`LINKS_MAX`] lives, and take no more
+/// beyond that.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Restore {
+    /// The lives whose folders nobody waits for.
+    unawaited: BTreeSet<NodeId>,
+    /// Whether an operator has accepted the loss of all folders that are missing.
+    is_accepted: bool,
+    /// Since when the others have everything.
+    enough_since: Option<Millis>,
+    /// Which lives have shown which folders.
+    holders: BTreeSet<(FolderId, NodeId)>,
+    /// The time that was configured in the place of [`PATIENCE`].
+    patience: Option<Millis>,
+}
+
+/// The folders of this node and of the linked ones.
+#[derive(Clone, Copy)]
+pub(super) struct Folders<'a> {
+    pub(super) facts: &'a Facts,
+    pub(super) contacts: &'a Contacts,
+    pub(super) greetings: &'a Greetings,
+    pub(super) own: Option<&'a Folder>,
+}
+
+impl<'a> Folders<'a> {
+    /// The roll of all folders that this node sees, for that cluster.
+    pub(super) fn roll_for(self, cluster: ClusterId) -> Roll<'a> {
+        self.roll_where(cluster, |_, _| true)
+    }
+
+    /// The same for this node's own cluster, or else for the latest that a folder names. None if no folder has been in it.
+    pub(super) fn roll(self) -> Option<Roll<'a>> {
+        let marks = self.shown().filter_map(|(.., folder)| folder.note().mark());
+        let cluster = match self.facts.role {
+            Role::Member => self.facts.view.cluster,
+            Role::Looks | Role::Follows(_) => self.contacts.latest().or(marks.max())?.cluster,
+        };
+        Some(self.roll_for(cluster)).filter(|roll| !roll.is_empty())
+    }
+
+    /// The members of a waiting view that have not said yet what they have read.
+    pub(super) fn reading(self) -> impl Iterator<Item = &'a NodeId> {
+        let Facts { me, view, .. } = self.facts;
+        let with_folder = view.members.iter().filter(|it| it.folder.is_some());
+        with_folder.map(|it| &it.id).filter(move |id| {
+            let greeting = self.greetings.of(id).filter(|it| is_in(view, it));
+            let theirs = greeting.and_then(|greeting| greeting.folder.as_deref());
+            let folder = if **id == me.id { self.own } else { theirs };
+            folder.is_none_or(|folder| folder.is_read.is_none())
+        })
+    }
+
+    /// Whether no living cluster is in sight, so that the folders may be needed.
+    pub(super) fn are_needed(self) -> bool {
+        let facts = self.facts;
+        let own = self.contacts.latest().map(|latest| latest.cluster);
+        let mut views = self.greetings.iter().filter_map(|(_, it)| it.view.as_ref());
+        match facts.role {
+            Role::Member => facts.view.waits() || !facts.is_quorum(facts.living()),
+            Role::Looks => !views.any(|view| own.is_none_or(|own| own == view.cluster)),
+            Role::Follows(_) => false,
+        }
+    }
+
+    fn shown(self) -> impl Iterator<Item = (&'a NodeId, &'a Greeting, &'a Folder)> {
+        let greetings = self.greetings.iter();
+        greetings.filter_map(|(id, greeting)| Some((id, greeting, greeting.folder.as_deref()?)))
+    }
+
+    fn roll_where(
+        self,
+        cluster: ClusterId,
+        counts: impl Fn(&NodeId, &Greeting) -> bool,
+    ) -> Roll<'a> {
+        let lives = |id: &NodeId| !self.facts.dead.contains(id);
+        let theirs = self
+            .shown()
+            .filter(|(id, it, _)| lives(id) && counts(id, it));
+        let own = self.own.map(|own| (&self.facts.me.id, own));
+        let there = theirs.map(|(id, _, folder)| (id, folder)).chain(own);
+        Roll::of(cluster, there.collect(), self.facts.planted)
+    }
+}
+
+impl Restore {
+    pub(super) fn set_patience(&mut self, patience: Millis) {
+        self.patience = Some(patience);
+    }
+
+    /// The lives whose folders nobody waits for.
+    pub(super) fn unawaited(&self) -> Vec<NodeId> {
+        self.unawaited.iter().cloned().collect()
+    }
+
+    /// Waits for the folders of these lives no longer.
+    pub(super) fn forget(&mut self, lives: impl IntoIterator<Item = NodeId>) {
+        let room = LINKS_MAX.saturating_sub(self.unawaited.len());
+        self.unawaited.extend(lives.into_iter().take(room));
+    }
+
+    /// Lets the view that waits go on with the folders that are there.
+    pub(super) fn accept(&mut self) {
+        self.is_accepted = true;
+    }
+
+    /// Takes the view just installed.
+    pub(super) fn install(&mut self, view: &View, own: Option<&Folder>) {
+        if !view.waits() {
+            let seats = own.into_iter().flat_map(|own| &own.note().seats);
+            let has_seat = |life: &NodeId| seats.clone().any(|seat| seat.life == *life);
+            self.unawaited.retain(has_seat);
+            (self.is_accepted, self.enough_since) = (false, None);
+            self.holders.clear();
+        }
+    }
+
+    /// The lives whose folders this node waits for, and why.
+    pub(super) fn awaited(&self, folders: Folders<'_>) -> Vec<(NodeId, Absence)> {
+        let roll = folders.are_needed().then(|| folders.roll()).flatten();
+        roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll))
+    }
+
+    /// Whether only an operator can end the wait of the view, or the return of members that were lost while others ran.
+    pub(super) fn refuses(&self, folders: Folders<'_>) -> bool {
+        let refuses = |roll: Roll<'_>| {
+            roll.is_lossy() && (roll.has_survivor() || self.awaited_in(&roll).is_empty())
+        };
+        let facts = folders.facts;
+        facts.view.waits()
+            && facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
+            && !self.is_accepted
+            && folders.roll().is_some_and(refuses)
+    }
+
+    /// The view that goes on from the folders, if the installed one waits for nobody any more.
+    pub(super) fn next_view(&self, folders: Folders<'_>, dice: u64) -> Option<View> {
+        let Facts {
+            me, view, planted, ..
+        } = folders.facts;
+        if !view.waits() || folders.reading().next().is_some() {
+            return None;
+        }
+        let roll = folders.roll_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
+        let is_lossy = roll.is_lossy();
+        let refuses = is_lossy && view.terms.on_possible_loss == OnPossibleLoss::Refuse;
+        let waits = !self.awaited_in(&roll).is_empty() && !planted.has(Defect::FirstFoldersGoOn);
+        if (waits || refuses) && !self.is_accepted {
+            return None;
+        }
+        let missing = roll.missing().into_iter().map(|seat| seat.life.clone());
+        Some(view.next(&[], None, &[]).with_restored(Restored {
+            epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
+            disks: roll.disks(),
+            memories: roll.memories(),
+            missing: missing.collect(),
+            is_lossy,
+        }))
+    }
+
+    /// The lives that have been waited for long enough. Nobody waits for their folders from now on.
+    pub(super) fn give_up(&mut self, folders: Folders<'_>) -> Vec<NodeId> {
+        let roll = folders.are_needed().then(|| folders.roll()).flatten();
+        let awaited = roll
+            .filter(Roll::has_enough)
+            .map_or_else(Vec::new, |roll| self.awaited_in(&roll));
+        let may_run = |(life, why): &&(NodeId, Absence)| {
+            *why == Absence::NotThere && !folders.contacts.is_excused(&life.name)
+        };
+        if awaited.is_empty() || awaited.iter().filter(may_run).count() > 1 {
+            self.enough_since = None;
+            return Vec::new();
+        }
+        let now = folders.facts.now;
+        if now - *self.enough_since.get_or_insert(now) < self.patience.unwrap_or(PATIENCE) {
+            return Vec::new();
+        }
+        let lives: Vec<NodeId> = awaited.into_iter().map(|(life, _)| life).collect();
+        self.forget(lives.clone());
+        lives
+    }
+
+    /// The lives whose folders a newcomer has under another name. They are over, unless this node still hears them.
+    pub(super) fn replaced(&mut self, folders: Folders<'_>, health: &Health) -> Vec<NodeId> {
+        let facts = folders.facts;
+        let shown = folders.shown().filter(|(_, it, _)| it.role != Role::Member);
+        let own = folders.own.filter(|_| facts.role != Role::Member);
+        let own = own.map(|own| (&facts.me.id, own));
+        let newcomers = shown.map(|(id, _, folder)| (id, folder)).chain(own);
+        let newcomers: Vec<(&NodeId, &Folder)> = newcomers.collect();
+        let mut replaced = BTreeSet::new();
+        for (id, folder) in &newcomers {
+            if self.holders.len() < LINKS_MAX {
+                self.holders.insert((folder.id, (*id).clone()));
+            }
+            let notes = newcomers.iter().map(|(_, it)| *it).chain(folders.own);
+            let seats = notes.flat_map(|it| &it.note().seats);
+            let seats = seats.map(|seat| (seat.folder, &seat.life));
+            let members = facts.view.members.iter().map(|it| (it.folder, &it.id));
+            let holders = self.holders.iter().map(|(id, life)| (Some(*id), life));
+            let before = seats.chain(members).chain(holders);
+            let before = before.filter(|(it, life)| *it == Some(folder.id) && life.name != id.name);
+            replaced.extend(before.map(|(_, life)| life.clone()));
+        }
+        let is_heard = |life: &NodeId| match facts.view.contains(life) {
+            true => *life == facts.me.id || health.heard_lately(facts, life),
+            false => facts.links.contains(life),
+        };
+        replaced.retain(|life| !is_heard(life));
+        replaced.into_iter().collect()
+    }
+
+    fn awaited_in(&self, roll: &Roll<'_>) -> Vec<(NodeId, Absence)> {
+        let awaited = roll.awaited().into_iter();
+        let awaited = awaited.filter(|(seat, _)| !self.unawaited.contains(&seat.life));
+        awaited
+            .map(|(seat, why)| (seat.life.clone(), why))
+            .collect()
+    }
+}
+
+/// The lives of that name that a note remembers.
+pub(super) fn lives_of(folders: Folders<'_>, name: &NodeName) -> Vec<NodeId> {
+    let roll = folders.roll();
+    let seats = roll.iter().flat_map(Roll::seats);
+    let lives = seats
+        .map(|seat| &seat.life)
+        .filter(|life| life.name == *name);
+    lives.cloned().collect()
+}
+
+/// Whether the sender has greeted in that view. What it has said before may be outdated.
+fn is_in(view: &View, greeting: &Greeting) -> bool {
+    let theirs = greeting.view.as_ref();
+    theirs.is_some_and(|theirs| theirs.mark() == view.mark())
+}
