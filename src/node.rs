@@ -227,7 +227,7 @@ impl NodeBuilder {
     ///
     /// This is for replicas that find each other behind the name of a service, and that come and go under new names and addresses.
     /// Nobody waits for one that is known to have ended. Give all of them the same number: that of all replicas. With fewer, two clusters
-    /// may begin.
+    /// may begin. With [disks](Self::disk), so many nodes wait a minute for folders that are missing, and then go on without them.
     #[must_use]
     pub fn begin_with(mut self, nodes: usize) -> Self {
         self.platform.begin_with = nodes;

@@ -5,7 +5,8 @@
 
 use std::thread;
 
-use crate::sim::run::{Counts, run};
+use crate::sim::power;
+use crate::sim::run::{Counts, Failure, run};
 use crate::sim::runner::{number, run_all, tell};
 use crate::support::depth::at_depth;
 #[cfg(debug_assertions)]
@@ -27,6 +28,37 @@ const CASES: [&str; 11] = [
     "hints at a node that is gone",
 ];
 const CASE_SEEDS: u64 = 6_000;
+
+/// The same for the runs with disks.
+const DISK_CASES: [&str; 9] = [
+    "folders that count",
+    "folders that do not count",
+    "survivors that go on from disks",
+    "folders lost",
+    "folders swapped for old copies",
+    "full disks",
+    "sure answers",
+    "rewrites",
+    "deleted servers forgotten",
+];
+const DISK_SEEDS: u64 = 400;
+
+/// The defects that show only in runs with disks.
+#[cfg(debug_assertions)]
+const OF_DISKS: [Defect; 12] = [
+    Defect::FirstFoldersGoOn,
+    Defect::LatestUnawaited,
+    Defect::LossFromLatest,
+    Defect::StaleFolderCounts,
+    Defect::OldCopyUnseen,
+    Defect::JoinerKeeps,
+    Defect::RemovedAtOnce,
+    Defect::BaseWithoutRound,
+    Defect::BlankBeforeDisks,
+    Defect::SureOnOne,
+    Defect::AnswersFirst,
+    Defect::SurvivorsGoOn,
+];
 
 /// In how many runs a planted defect must show. Any change of a message deals new runs, and rare defects need many.
 #[cfg(debug_assertions)]
@@ -70,24 +102,27 @@ const UNSEEN: [Defect; 28] = [
     Defect::BlankForgotten,
 ];
 
-/// Runs a seed again that failed, this time with a trace; or runs one for the first time with it.
-fn replay(seed: u64) -> Counts {
-    run(seed, Planted::NONE, true).unwrap_or_else(|failure| panic!("{}", tell(seed, &failure)))
-}
+/// One kind of runs.
+type Play = fn(u64, Planted, bool) -> Result<Counts, Failure>;
 
-#[test]
-fn clusters_lose_nothing_under_faults_and_heal_after_them() {
+/// Plays so many seeds. From `case_seeds` on, they must have all `cases`. `test` is the name by which a seed is replayed.
+fn play_all(test: &str, play: Play, seeds: u64, (cases, case_seeds): (&[&str], u64)) {
+    // Runs a seed again that failed, this time with a trace; or runs one for the first time with it.
+    let replay = |seed| {
+        play(seed, Planted::NONE, true)
+            .unwrap_or_else(|failure| panic!("{}", tell(test, seed, &failure)))
+    };
     if let Some(seed) = number("SIM_SEED") {
         return println!("{:#?}", replay(seed));
     }
     let from = number("SIM_FROM").unwrap_or(1);
-    let end = from.max(at_depth(10, 6_000, 1_000_000)) + 1;
-    match run_all(from..end, |seed| run(seed, Planted::NONE, false)) {
+    let end = from.max(seeds) + 1;
+    match run_all(from..end, |seed| play(seed, Planted::NONE, false)) {
         Ok(total) => {
             println!("{} seeds: {total:#?}", end - from);
-            let missing = CASES.iter().find(|case| !total.contains_key(*case));
+            let missing = cases.iter().find(|case| !total.contains_key(*case));
             assert!(
-                missing.is_none() || end - from < CASE_SEEDS,
+                missing.is_none() || end - from < case_seeds,
                 "no run had {missing:?}"
             );
         }
@@ -96,6 +131,26 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
             panic!("seed {seed} fails only without a trace: {}", failure.what);
         }
     }
+}
+
+#[test]
+fn clusters_lose_nothing_under_faults_and_heal_after_them() {
+    play_all(
+        "clusters",
+        run,
+        at_depth(10, 6_000, 1_000_000),
+        (&CASES, CASE_SEEDS),
+    );
+}
+
+#[test]
+fn disks_bring_a_cluster_back_after_power_cuts() {
+    play_all(
+        "disks",
+        power::run,
+        at_depth(6, DISK_SEEDS, 200_000),
+        (&DISK_CASES, DISK_SEEDS),
+    );
 }
 
 /// Every defect that can show in a whole cluster is found; some of them at `TEST_DEPTH=quick`. `SIM_DEFECT=NoGrace` looks for
@@ -115,7 +170,12 @@ fn each_defect_is_found() {
         .step_by(at_depth(18, 1, 1))
     {
         let planted = Planted::from(*defect);
-        match run_all(1..DEFECT_SEEDS + 1, |seed| run(seed, planted, false)) {
+        let play: Play = if OF_DISKS.contains(defect) {
+            power::run
+        } else {
+            run
+        };
+        match run_all(1..DEFECT_SEEDS + 1, |seed| play(seed, planted, false)) {
             Ok(_) => unseen.push(defect),
             Err((seed, failure)) => {
                 let what = failure.what.lines().next().unwrap_or_default();

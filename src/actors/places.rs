@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::log::info;
 use crate::net::names::PeerSpec;
 use crate::net::registry::{Entry, Process, Registry};
-use crate::net::resolve::{Place, resolve};
+use crate::net::resolve::{Place, host_and_port, resolve};
 use crate::protocol::members::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};
 
@@ -71,7 +71,18 @@ impl Places {
             },
         };
         let listed = self.learnt.get(name).or_else(|| self.listed.get(name));
-        listed.cloned().unwrap_or_else(elsewhere)
+        let mut place = listed.cloned().unwrap_or_else(elsewhere);
+        // Containers that share a volume all write "any address, this port" into their files. Here that is this node itself.
+        let own = self.registry.lookup(&self.me);
+        if let Some(own) = own.filter(|it| it.ip().is_unspecified() && it.to_string() == place.addr)
+        {
+            let host = name.as_str().split_once('@').map_or("", |(_, host)| host);
+            place.addr = match known.is_empty() || known == place.addr {
+                true => host_and_port(host, own.port()),
+                false => known.to_owned(),
+            };
+        }
+        place
     }
 
     /// Whether that node is listed with an address.

@@ -120,6 +120,7 @@ impl SoloActor {
                     epoch: last.after_stop(rand::random(), &shared.me()),
                     disks: vec![shared.me()],
                     memories: Vec::new(),
+                    behind: Vec::new(),
                     missing: Vec::new(),
                     is_lossy: false,
                 };
@@ -129,7 +130,7 @@ impl SoloActor {
             Some(_) | None => {}
         }
         if s.complete == PARTS {
-            s.disks.on_synced(now);
+            s.disks.on_synced();
         }
         loop {
             let mut effects = Vec::new();

@@ -324,10 +324,17 @@ impl Thread {
     fn tell<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
         let trouble = result.as_ref().err().map(Error::to_string);
+        // A rewrite needs room before it makes any. A node that joins anew begins with an empty folder.
+        let remedy = match result {
+            Err(Error::AtLimit(_)) => {
+                "restart this node, with a higher limit if its servers take more than half of this one"
+            }
+            _ => "the disk catches up when it can",
+        };
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
         match (before, trouble) {
             (None, Some(trouble)) => {
-                warn!(target: TARGET, node = %self.node, "the disk of this node takes nothing: {trouble}; answers go on, and the disk catches up when it can")
+                warn!(target: TARGET, node = %self.node, "the disk of this node takes nothing: {trouble}; answers go on; {remedy}")
             }
             (Some(_), None) => {
                 info!(target: TARGET, node = %self.node, "the disk of this node has caught up");

@@ -67,16 +67,18 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
         Some(host) if !local || is_loopback(host) => host,
         _ => "127.0.0.1",
     };
-    let port = spec.port.unwrap_or(*PORTS.start());
-    let addr = if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    };
     Ok(Place {
         expect: spec.name.clone(),
-        addr,
+        addr: host_and_port(host, spec.port.unwrap_or(*PORTS.start())),
     })
+}
+
+/// The address of a port on a host, which may be an IPv6 address.
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
 }
 
 #[cfg(test)]

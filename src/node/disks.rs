@@ -17,13 +17,16 @@ impl Node {
     /// is in no cluster that answers.
     pub fn disks(&self) -> Vec<DiskInfo> {
         let standings = self.shared.standings.borrow().1.clone();
+        let now = self.shared.lease.now();
         let info = |standing: Standing| {
             let own = self
                 .shared
                 .writer()
                 .filter(|_| standing.node == *self.name());
             DiskInfo {
-                behind: standing.behind.map(|ms| Duration::from_millis(ms.0)),
+                behind: standing
+                    .behind
+                    .map(|ms| Duration::from_millis((ms + (now - standing.at)).0)),
                 has_all_copies: standing.has_all,
                 is_given_up: standing.is_given_up,
                 bytes: own.map(|writer| writer.bytes()),

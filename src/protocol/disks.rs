@@ -98,7 +98,7 @@ impl Disks {
         let Some(cuts) = &mut self.cuts else { return };
         cuts.set_life(me);
         match restored {
-            _ if view.waits() && !waited => cuts.read(out),
+            _ if view.waits() && !waited => cuts.wait(now),
             _ if view.waits() => {}
             Some(restored) => cuts.restore(now, me, view, restored, out),
             None => cuts.enter(now, view, self.planted, out),
@@ -106,8 +106,8 @@ impl Disks {
     }
 
     /// Notes that all copies of the installed view are in place, in memory.
-    pub fn on_synced(&mut self, now: Millis) {
-        self.settling.on_synced(now, self.cuts.as_mut());
+    pub fn on_synced(&mut self) {
+        self.settling.on_synced(self.cuts.as_mut());
     }
 
     /// Takes what a member has said in a ping of the installed view.
@@ -197,7 +197,7 @@ impl Disks {
     /// Whether this node must not answer yet: the view waits for folders, or the disks do not know that it has gone on from them.
     ///
     /// After the next power cut, the cluster jumps beyond the epochs that the disks know. A version that a client has seen must not
-    /// have a later one.
+    /// have a later one. If all disks are given up, the cluster answers all the same, and only the clock sees to that.
     pub fn holds_answers(&self) -> bool {
         self.waited || self.unknown.is_some()
     }
@@ -207,9 +207,21 @@ impl Disks {
         self.stop.is_ordered()
     }
 
-    /// Whether a newcomer has to wait, since it would empty a folder that the other disks may still lack.
-    pub fn delays_admission(&self, now: Millis, epoch: Epoch) -> bool {
-        self.settling.is_young(now) && !self.all(now, |it| it.base == epoch)
+    /// Whether the disks have all copies of the installed `view`, so that a newcomer may empty its folder. None while that is to come.
+    /// It never comes if too many disks are given up.
+    pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
+        let own = self.cuts.as_ref().filter(|cuts| cuts.is_attached());
+        let own = own.map(|_| self.own_progress(now));
+        let (given_up, working): (Vec<&Progress>, _) = self
+            .rounds
+            .disks()
+            .chain(&own)
+            .partition(|it| it.is_given_up);
+        if given_up.len() as u64 > view.terms.backups || working.is_empty() && !given_up.is_empty()
+        {
+            return Some(false);
+        }
+        (self.waited || working.iter().all(|it| it.base == view.epoch)).then_some(true)
     }
 
     /// How far the disks of the members are, that of the node `me` included. Empty if no member has a folder.
@@ -220,6 +232,7 @@ impl Disks {
         let standing = |(id, heard): (&NodeId, Option<(Progress, Millis)>)| Standing {
             node: id.name.clone(),
             behind: heard.map(|(progress, at)| progress.behind + (now - at)),
+            at: now,
             has_all: heard.is_some_and(|(progress, _)| progress.base == epoch),
             is_given_up: heard.is_some_and(|(progress, _)| progress.is_given_up),
         };

@@ -337,11 +337,12 @@ impl Epoch {
 
     /// The epoch of a view that goes on from disks, in which the node `by` has begun its life.
     ///
-    /// The folders may be copies, and later epochs may have been used since these were made. So the epoch is also no less than the
-    /// milliseconds of the wall clock, which the incarnation tells.
+    /// Later epochs may have been used than these folders know: they may be copies, or the power went again before all disks had
+    /// written the last start. So the epoch is also no less than the microseconds of the wall clock, which the incarnation tells. That
+    /// clock is ahead of a jump again after two seconds.
     #[must_use]
     pub fn after_stop(self, dice: u64, by: &NodeId) -> Self {
-        self.after_loss(dice).max(Self(by.incarnation / 1_000))
+        self.after_loss(dice).max(Self(by.incarnation))
     }
 
     /// Whether a loss lies between the view of the epoch `before` and that of this one.

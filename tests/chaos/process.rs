@@ -54,7 +54,8 @@ impl Process {
             .expect("a log file");
         let mut command = spec.command(sandbox);
         if let Some(defect) = defect {
-            command.env("STATEKEEPER_DEFECT", defect);
+            // A disk would bring back what the defect has lost.
+            command.env("STATEKEEPER_DEFECT", defect).arg("--no-disk");
         }
         let mut child = command
             .stdin(Stdio::piped())

@@ -1,6 +1,7 @@
 //! `forget`: the operator's word that a node is gone for good.
 
 use crate::support::cluster::Cluster;
+use crate::support::wait_until;
 
 #[test]
 fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
@@ -19,7 +20,12 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
     for name in ["b", "c"] {
         cluster.kill9(name);
     }
-    // On one machine nobody waits for processes that do not run.
+    // Their folders have players that a lacks.
+    wait_until("a waits for the folders", || {
+        let refused = a.ask("points player1");
+        refused.contains("forget b@") && refused.contains(" c@")
+    });
+    assert_eq!(a.ask("forget b c"), "ok");
     cluster.wait_state("a", "alone");
     assert_eq!(a.view().cluster, before.cluster);
     assert!(a.view().possible_loss, "two nodes vanished at once");

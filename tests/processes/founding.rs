@@ -1,6 +1,7 @@
 //! How a cluster begins, and how restarted nodes find it again. What counts is a player's total: two clusters have two.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
 use nix::sys::signal::Signal;
@@ -34,9 +35,15 @@ fn on_own_machine(cluster: &Cluster, name: &str, names: &[&str]) -> Spec {
 /// Every node rewards the player once, all at the same time; the totals, sorted. A node that is not in a cluster yet
 /// refuses, and is asked again.
 fn totals(nodes: &[Arc<Node>], player: &str) -> Vec<u64> {
+    static IDS: AtomicU64 = AtomicU64::new(1);
     let reward = |node: &Arc<Node>| {
         let what = format!("{} answers", node.name());
-        wait_for(&what, || node.reward(player, 1).parse().ok())
+        // A reward that waits while the nodes go on from their disks has an unknown outcome.
+        let line = format!(
+            "reward_player {player} 1 --id {}",
+            IDS.fetch_add(1, Relaxed)
+        );
+        wait_for(&what, || node.ask(&line).parse().ok())
     };
     let mut totals: Vec<u64> = thread::scope(|scope| {
         let asked: Vec<_> = nodes.iter().map(|n| scope.spawn(|| reward(n))).collect();
@@ -155,10 +162,14 @@ fn a_name_that_nodes_of_two_hosts_have_is_not_enough_to_forget_one() {
 }
 
 #[test]
-fn with_refuse_nobody_answers_after_a_loss_until_it_is_accepted_on_any_node() {
+fn with_refuse_and_no_disks_nobody_answers_after_a_loss_until_it_is_accepted_on_any_node() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
-    let spec = |name| on_own_machine(&cluster, name, &names).option("--on-possible-loss", "refuse");
+    let spec = |name| {
+        on_own_machine(&cluster, name, &names)
+            .option("--on-possible-loss", "refuse")
+            .flag("--no-disk")
+    };
     cluster.add_all(names.map(spec));
     cluster.wait_serving();
     let player = cluster.player_on("a", "b");

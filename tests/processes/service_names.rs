@@ -62,6 +62,8 @@ impl Replica {
             .args(["--listen", &self.machine.addr(21_500).to_string()])
             .arg("--cookie-file")
             .arg(cookie)
+            // The replicas wait a second for folders that are gone, not a minute.
+            .env("STATEKEEPER_POWER_CUTS", "1000")
             .stdin(Stdio::null())
             .stderr(log);
         self.process = Some(Killed(command.spawn().expect("the program starts")));

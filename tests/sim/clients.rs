@@ -407,17 +407,19 @@ impl Cluster {
     }
 
     fn ask_alone(&mut self, process: u64, at: usize, deletes: bool) -> u64 {
+        let call = Call {
+            is_read: !deletes,
+            deletes,
+            ..Call::write(at, 0)
+        };
+        self.ask_once(process, &call)
+    }
+
+    /// Makes a call without an id, with a token like that of [`Self::probe`].
+    pub fn ask_once(&mut self, process: u64, call: &Call) -> u64 {
         let token = self.clients.token();
         self.clients.probes.insert(token, None);
-        let call = Call {
-            key: at,
-            op: 0,
-            is_read: !deletes,
-            fails: false,
-            deletes,
-            extra: Extra::None,
-        };
-        self.ask(process, token, &call, None);
+        self.ask(process, token, call, None);
         token
     }
 }

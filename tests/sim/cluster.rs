@@ -9,6 +9,7 @@ use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::types::{Epoch, Key, Member, NodeId, NodeName};
 
 use super::clients::Clients;
+use super::disks::Disk;
 use super::faults::Faults;
 use super::invariants::Invariants;
 use super::network::{Arrival, LinkId, Network, Place};
@@ -31,6 +32,8 @@ pub enum Event {
     Resume(u64),
     /// The watcher of the process may ask again.
     Follow(u64),
+    /// The thread that writes the disk of the process takes a step.
+    Disk(u64),
     /// The operator asks for some backups.
     Export,
     /// The books look whether the cluster is calm.
@@ -97,6 +100,8 @@ pub enum Mend {
     Cuts(Vec<(Place, Place)>),
     Boot(Place),
     Forget(NodeName),
+    /// The operator forgets a node that may run, without its folder.
+    ForgetFolder(NodeName),
     AcceptLoss(u64),
     Calm,
     Quick(u64),
@@ -130,6 +135,10 @@ pub struct Cluster {
     pub lives: BTreeMap<Place, u64>,
     /// What the nodes wrote down there.
     pub files: BTreeMap<Place, Memory>,
+    /// The folders there.
+    pub disks: BTreeMap<Place, Disk>,
+    /// Whether a folder was lost, swapped or full, or an operator has forgotten a node.
+    pub is_harmed: bool,
     /// Places that answer nothing at all, not even that nobody listens.
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
@@ -183,6 +192,8 @@ impl Cluster {
             next_process: 1,
             lives: BTreeMap::new(),
             files: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            is_harmed: false,
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             faults: Faults::default(),
@@ -256,6 +267,7 @@ impl Cluster {
             }
             Event::Resume(p) => self.read_held(p),
             Event::Follow(p) => self.follow(p),
+            Event::Disk(p) => self.write_disk(p),
             Event::Export => self.export(),
             Event::Look => self.look(),
             Event::Arrive(arrival) => {
@@ -309,6 +321,7 @@ impl Cluster {
             Event::Fault => self.fault(),
             Event::Mend(mend) => self.mend(mend),
             Event::Depart(p) => {
+                self.close_disk(p);
                 self.processes.remove(&p);
                 // What it said last arrives before the end of its connections.
                 for link in self.network.of(p) {
@@ -349,6 +362,7 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::Run { process, .. }
         | Event::Resume(process)
         | Event::Follow(process)
+        | Event::Disk(process)
         | Event::Flush { process, .. }
         | Event::Obituary { process, .. } => Some(*process),
         Event::Arrive(_)

@@ -373,6 +373,18 @@ impl Cluster {
                     self.forget(&name);
                 }
             }
+            Mend::ForgetFolder(name) => {
+                let is_awaited = |p: &Process| p.members.waiting_for().contains(&name);
+                if self.processes.values().any(is_awaited) {
+                    self.forget(&name);
+                }
+            }
+            // With all folders, the nodes need no operator.
+            Mend::AcceptLoss(p) if self.plan.has_disks && !self.is_harmed => {
+                self.processes
+                    .entry(p)
+                    .and_modify(|it| it.is_noticed = false);
+            }
             Mend::AcceptLoss(p) => {
                 if let Some(process) = self.processes.get_mut(&p) {
                     process.is_noticed = false;

@@ -3,9 +3,10 @@
 use statekeeper::protocol::members::{self, Memory};
 use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
-use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName};
+use statekeeper::protocol::types::{FolderId, Hosts, Member, NodeId, NodeName};
 
 use super::cluster::{Cluster, Event};
+use super::disks::Disk;
 use super::network::{End, LinkId, Payload, Place};
 use super::process::Process;
 
@@ -43,7 +44,12 @@ impl Cluster {
                 Member::new(NodeId::new(format!("n{place}@h"), 0), format!("h:{place}"))
             }),
         );
-        let process = Process::new(number, me, place, &memory, &self.plan, seed, clock);
+        let mut process = Process::new(number, me, place, &memory, &self.plan, seed, clock);
+        if self.plan.has_disks {
+            let disk = self.disks.entry(place);
+            let folder = disk.or_insert_with(|| Disk::new(FolderId(seed))).open();
+            process.members = process.members.with_folder(folder);
+        }
         self.processes.insert(number, process);
         self.pace_members(number);
         let delay = self.dice.between(0, TICK_MS);

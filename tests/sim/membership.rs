@@ -124,8 +124,8 @@ impl Cluster {
                 self.note(|| {
                     let names: Vec<String> = view.ids().map(NodeId::to_string).collect();
                     format!(
-                        "{id} installs {} of {} {names:?} leaving {:?}",
-                        view.epoch, view.cluster, view.leaving
+                        "{id} installs {} of {} {names:?} leaving {:?} {:?}",
+                        view.epoch, view.cluster, view.leaving, view.recovery
                     )
                 });
                 self.count("views installed");
@@ -135,7 +135,10 @@ impl Cluster {
                     let view = p.members.view();
                     (view.cluster, view.epoch, p.id())
                 });
-                self.books.installed(&id, &view, leased);
+                // A view that waits answers nobody, and the disks do not know of it. So a later one may have a lower epoch.
+                if !view.waits() {
+                    self.books.installed(&id, &view, leased);
+                }
                 if !left.is_empty() {
                     self.count("views installed after a leave");
                 }
@@ -143,7 +146,8 @@ impl Cluster {
                 self.tell_parts(p, &Input::Install { view, left });
                 self.wake_watcher(p);
             }
-            members::Effect::Lease { .. } | members::Effect::Disk(_) => {}
+            members::Effect::Lease { .. } => {}
+            members::Effect::Disk(effect) => self.interpret_disks(p, effect),
             members::Effect::Remember(memory) => {
                 self.files.insert(process.place, memory);
             }
@@ -152,6 +156,7 @@ impl Cluster {
                 self.note(|| format!("{id} founds {line} after {former:?}"));
                 self.count("clusters founded");
                 if let Some(before) = self.books.line.replace(line) {
+                    self.books.on_disk.told_at = Some(self.now);
                     // One that the others voted out has nothing that they had not.
                     let latest = self.books.latest(before);
                     let knows = |other: &&Process| {
@@ -240,7 +245,8 @@ impl Cluster {
                 self.count("possible losses told");
                 let view = self.processes[&p].members.view().clone();
                 // See `Install`: what was witnessed since says nothing of the view that it is told of.
-                if view.epoch == epoch {
+                self.books.on_disk.told_at = Some(self.now);
+                if view.epoch == epoch && !self.plan.has_disks {
                     self.books.tells_loss(&id, &view, &nodes);
                 } else {
                     self.books.losses.is_told = true;

@@ -12,7 +12,7 @@
 //! [`process`] the state of one node, [`membership`], [`parts`] and [`servers`] its driver, [`server`] the handlers, and
 //! [`network`] and [`links`] the connections. [`clients`] and [`watchers`] are the load, [`calls`] what they say, [`faults`] the
 //! adversary, and [`operators`] the humans. [`invariants`] has what must hold, always or in [`calm`] times, and [`trace`] tells
-//! what happened.
+//! what happened. [`power`] plays the runs in which nodes have [`disks`].
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -20,6 +20,7 @@ pub mod calls;
 pub mod calm;
 pub mod clients;
 pub mod cluster;
+pub mod disks;
 pub mod exports;
 pub mod faults;
 pub mod invariants;
@@ -29,6 +30,7 @@ pub mod network;
 pub mod operators;
 pub mod parts;
 pub mod plan;
+pub mod power;
 pub mod process;
 pub mod run;
 pub mod runner;

@@ -47,6 +47,7 @@ impl Cluster {
 
     pub fn forget(&mut self, name: &NodeName) {
         self.note(|| format!("forget {name}"));
+        self.is_harmed = true;
         let all: Vec<u64> = self.processes.keys().copied().collect();
         for p in all {
             let names = vec![name.clone()];
@@ -66,6 +67,13 @@ impl Cluster {
                 self.forget(&name);
             }
         }
+    }
+
+    /// The same for nodes that run: their folders will not come back.
+    pub fn forget_the_awaited(&mut self) {
+        let waits = self.processes.values().flat_map(|p| p.members.waits());
+        let names: BTreeSet<NodeName> = waits.map(|(name, _)| name).collect();
+        names.iter().for_each(|name| self.forget(name));
     }
 
     /// Ends all faults at once: nodes that are down start again.

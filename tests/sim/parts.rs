@@ -322,6 +322,7 @@ impl Cluster {
         let driven = &process.parts[part];
         let view = driven.engine().view();
         self.books.is_leased(view, &driven.me);
+        self.books.on_disk.answers(view.epoch, self.now);
         if let Reply::Counted(counted) = reply
             && !counted.is_read
         {

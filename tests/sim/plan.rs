@@ -77,6 +77,8 @@ pub struct Plan {
     pub absence: Millis,
     /// Whether several nodes share a machine, and may be lost with it.
     pub shares_machines: bool,
+    /// Whether the nodes have folders.
+    pub has_disks: bool,
 }
 
 /// How many machines there are where nodes share them.
@@ -137,6 +139,7 @@ impl Plan {
             by_number: false,
             absence: Millis(600_000),
             shares_machines: false,
+            has_disks: false,
         };
         // No dice: a further throw would deal other runs to all seeds.
         plan.shares_machines = plan.clients == 3;

@@ -10,6 +10,7 @@ use statekeeper::protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId
 use statekeeper::protocol::view::View;
 
 use super::clients::PATIENCE;
+use super::disks::Writer;
 use super::network::{LinkId, Place};
 use super::plan::Plan;
 use super::server::Server;
@@ -46,6 +47,7 @@ impl Driven {
             patience_ticks: (PATIENCE / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
+            has_disk: plan.has_disks,
             planted: plan.planted,
             ..Settings::default()
         };
@@ -125,6 +127,9 @@ pub struct Process {
     pub is_noticed: bool,
     /// It ends before it does so many more things, whatever they are.
     pub doom: Option<u32>,
+    pub writer: Writer,
+    /// Whether the answer that a client has asked about is on disk.
+    pub sure: Option<bool>,
 }
 
 impl Process {
@@ -184,6 +189,8 @@ impl Process {
             leaving: Leaving::No,
             is_noticed: false,
             doom: None,
+            writer: Writer::default(),
+            sure: None,
         }
     }
 

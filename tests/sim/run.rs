@@ -31,6 +31,11 @@ pub struct Failure {
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
     let end = play(&mut cluster);
+    judged(cluster, end)
+}
+
+/// What a run that has ended so comes to.
+pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, Failure> {
     let what = end
         .err()
         .or_else(|| cluster.books.violations.first().cloned());
@@ -167,7 +172,7 @@ fn list(cluster: &mut Cluster, process: u64) -> Result<Vec<Key>, String> {
 }
 
 /// Lets time pass until the condition holds.
-fn wait(
+pub fn wait(
     cluster: &mut Cluster,
     most: u64,
     what: &str,
@@ -197,11 +202,12 @@ fn picture(cluster: &Cluster) -> String {
             .map(|it| format!("{}{}", it.epoch(), if it.is_complete() { "+" } else { "-" }))
             .collect();
         format!(
-            "\n  {} {:?} {} {} {names:?} {parts:?}",
+            "\n  {} {:?} {} {} {names:?} {parts:?} {:?}",
             p.id(),
             p.members.status(p.clock(cluster.now)),
             view.cluster,
-            view.epoch
+            view.epoch,
+            p.members.waits()
         )
     });
     nodes.collect()

@@ -111,14 +111,14 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// How a failure is told: the end of its trace, what is wrong, and the command that replays it.
-pub fn tell(seed: u64, failure: &Failure) -> String {
+pub fn tell(test: &str, seed: u64, failure: &Failure) -> String {
     let Failure { what, trace } = failure;
     let shown = number("SIM_TRACE").map_or(LINES_SHOWN, |n| n as usize);
     let skipped = trace.len().saturating_sub(shown);
     let lines = trace[skipped..].join("\n");
     format!(
         "seed {seed}, {skipped} earlier lines left out:\n{lines}\n\nseed {seed}: {what}\n\
-         replay: SIM_SEED={seed} cargo test --test rules simulation::clusters -- --nocapture\n\
+         replay: SIM_SEED={seed} cargo test --test rules simulation::{test} -- --nocapture\n\
          every line: SIM_TRACE=1000000 in front of it"
     )
 }

@@ -5,8 +5,9 @@
 //! - *One cut at a time.* What changes meanwhile stays marked in the parts. So no queue grows while a disk hangs.
 //! - *A newcomer empties its folder.* It joins a cluster that has gone on without it, and its old records may be of servers that were
 //!   deleted since. If that cluster may have lost something, the records are set aside.
-//! - *A node writes nothing before it is a member*, nor in a view that waits for folders, unless it has its memory: the folder may be
-//!   needed as it is.
+//! - *A node writes nothing before it is a member*, since the folder may be needed as it is. In a view that waits for folders, a node
+//!   that has its memory writes one more cut. Then it reads, and writes nothing until the view goes on: the parts take what was read
+//!   for what the disk has.
 //! - *A disk that takes nothing for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it, and the other notes say that it is behind. It
 //!   counts again when it has caught up.
 //!
@@ -45,6 +46,9 @@ pub(super) struct Cuts {
     tried_at: Option<Millis>,
     has_failed: bool,
     is_given_up: bool,
+    /// While the view waits for folders: since when, and the last cut before the folder is read.
+    waits: Option<(Millis, u64)>,
+    has_ordered_read: bool,
     /// See [`Cut::released`].
     released: u64,
     life: u64,
@@ -63,6 +67,8 @@ impl Cuts {
             tried_at: None,
             has_failed: false,
             is_given_up: false,
+            waits: None,
+            has_ordered_read: false,
             released: 0,
             life: 0,
         }
@@ -88,10 +94,11 @@ impl Cuts {
         self.attach(now, view);
     }
 
-    /// Has the records read, since the view waits for folders.
-    pub(super) fn read(&mut self, out: &mut Vec<Effect>) {
+    /// Takes the first view that waits for folders.
+    pub(super) fn wait(&mut self, now: Millis) {
+        let last = if self.is_attached() { self.hurry() } else { 0 };
+        (self.waits, self.has_ordered_read) = (Some((now, last)), false);
         self.folder.is_read = None;
-        out.push(Effect::Read);
     }
 
     pub(super) fn on_read(&mut self, found: Option<Box<Found>>) {
@@ -122,6 +129,10 @@ impl Cuts {
         if !has_disk {
             self.clear(view, true, out);
         }
+        if restored.behind.contains(me) {
+            // Its next cut must not make it look like the folder that the others remember.
+            self.note_mut().begun = view.epoch;
+        }
         self.attach(now, view);
         out.push(Effect::Restore {
             has_disk,
@@ -133,7 +144,7 @@ impl Cuts {
     /// Ends the cuts, since this life of the node is over.
     pub(super) fn detach(&mut self) {
         (self.folder.has_memory, self.folder.is_read) = (false, None);
-        (self.tried_at, self.is_given_up) = (None, false);
+        (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
     }
 
     /// Gives the disk up if it has taken nothing for too long.
@@ -143,14 +154,25 @@ impl Cuts {
             // The others now expect one change more than the disk has. Any complete cut brings it.
             self.note_mut().changes = self.written.changes + 1;
         }
-        if self.is_given_up {
+        // A disk that is full can be read. One that hangs must not hold up the cluster.
+        if self.is_given_up
+            && self
+                .waits
+                .is_some_and(|(since, _)| now - since >= GIVEN_UP_AFTER)
+        {
             self.folder.is_read.get_or_insert(false);
         }
     }
 
-    /// Orders the next cut if it is due, and returns whether it was. `is_wanted`: whether another member waits for it.
+    /// Orders the next cut or the reading if it is due. Returns whether a cut was. `is_wanted`: whether another member waits for it.
     pub(super) fn order(&mut self, now: Millis, is_wanted: bool, out: &mut Vec<Effect>) -> bool {
         let (number, at) = self.ordered;
+        if self.waits.is_some_and(|(_, last)| number >= last) {
+            if !std::mem::replace(&mut self.has_ordered_read, true) {
+                out.push(Effect::Read);
+            }
+            return false;
+        }
         let is_hurried = (self.is_hurried || is_wanted) && !self.has_failed;
         if !self.is_attached() || self.is_under_way || !is_hurried && now - at < EVERY {
             return false;
@@ -261,6 +283,6 @@ impl Cuts {
             self.complete_at = now;
         }
         self.note_mut().enter(view);
-        self.is_hurried = true;
+        (self.is_hurried, self.waits) = (true, None);
     }
 }

@@ -110,6 +110,8 @@ pub struct Standing {
     pub node: NodeName,
     /// The disk has all changes that are older than this. None if the member has no folder.
     pub behind: Option<Millis>,
+    /// When that was so, by the clock of this node.
+    pub at: Millis,
     /// Whether the disk has all copies that the view has brought to its node.
     pub has_all: bool,
     /// Whether the disk has taken nothing for so long that nobody waits for it.

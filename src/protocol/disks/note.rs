@@ -132,6 +132,11 @@ impl Note {
     #[must_use]
     pub fn emptied_in(&self, view: &View) -> Self {
         let mut note = Self {
+            horizon: if self.is_of(view.cluster) {
+                self.horizon
+            } else {
+                Epoch(0)
+            },
             purged: view.epoch,
             begun: view.epoch,
             changes: self.changes,
@@ -163,8 +168,11 @@ impl Note {
         self.seats.retain(|seat| seat.until >= self.base);
     }
 
-    /// Notes how far the disk of a member is.
+    /// Notes how far the disk of a member is. A newcomer learns the horizon in this way.
     pub fn hear(&mut self, from: &NodeId, progress: &Progress) {
+        if progress.noted == self.epoch {
+            self.horizon = self.horizon.max(progress.horizon.min(self.epoch));
+        }
         if let Some(seat) = self.seats.iter_mut().find(|seat| seat.life == *from) {
             seat.changes = progress.changes.saturating_add(progress.is_given_up.into());
             seat.was_given_up = progress.is_given_up;

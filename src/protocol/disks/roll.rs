@@ -106,6 +106,12 @@ impl<'a> Roll<'a> {
         self.lives(|folder| self.has_memory(folder))
     }
 
+    /// The lives whose folders have less than they should have.
+    pub fn behind(&self) -> Vec<NodeId> {
+        let missing = self.missing();
+        self.lives(|folder| missing.iter().any(|seat| seat.folder == Some(folder.id)))
+    }
+
     /// Whether some node has not stopped since its last view.
     pub fn has_survivor(&self) -> bool {
         self.there.iter().any(|(_, folder)| folder.has_memory)
@@ -128,9 +134,10 @@ impl<'a> Roll<'a> {
         let is_whole = |seat: &Seat| {
             self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
         };
-        // A majority that is missing may have gone on in a view that nobody here knows.
+        // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
         let (brought, members) = self.count_members(|seat| self.is_brought(seat));
-        !self.seats.iter().any(is_whole) || 2 * brought < members || !self.stands(&missing)
+        let may_have_gone_on = 2 * brought <= members && members - brought > 1;
+        !self.seats.iter().any(is_whole) || may_have_gone_on || !self.stands(&missing)
     }
 
     /// The folders to wait for.
@@ -167,8 +174,12 @@ impl<'a> Roll<'a> {
         self.there.iter().any(|(life, folder)| {
             let is_on_disk = self.has_disk(folder)
                 && folder.note().begun <= seat.until
+                && folder.note().epoch >= self.base
                 && !self.is_behind(folder, seat);
-            let is_in_memory = **life == seat.life && self.has_memory(folder);
+            // Since the base, the memory may have dropped records that only its disk has kept.
+            let is_in_memory = **life == seat.life
+                && self.has_memory(folder)
+                && (self.has_disk(folder) || folder.note().epoch == self.base);
             seat.folder == Some(folder.id) && (is_on_disk || is_in_memory)
         })
     }

@@ -11,6 +11,7 @@
 //!   record until a round that began after the drop is answered.
 //! - *A deleted server does not come back.* A blank is dropped only when each disk has written a horizon after the blank. A folder that
 //!   was not purged since may have an older copy, and `roll.rs` does not count it.
+//! - *A newcomer empties its folder only after the base.* Until then it may have the only copy on disk, so it is not admitted.
 //! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups. Then the others do not have everything,
 //!   and all disks keep what they have.
 //!
@@ -20,28 +21,24 @@ use super::cuts::Cuts;
 use super::interface::Effect;
 use super::rounds::Rounds;
 use crate::protocol::defect::{Defect, Planted};
-use crate::protocol::types::Millis;
 use crate::protocol::view::View;
-
-/// For how long after the barrier a newcomer waits for the disks at most.
-const ADMISSION_WAITS: Millis = Millis(2_000);
 
 /// How far the disks are with the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Settling {
     /// Whether the barrier is complete.
     is_synced: bool,
-    /// When it was completed, and the first cut after that. None on a node without a folder.
-    first_cut: Option<(Millis, u64)>,
+    /// The first cut after that. None on a node without a folder.
+    first_cut: Option<u64>,
     /// The round that is under way, and the cut that it has followed.
     round: Option<(u64, u64)>,
     has_told_parts: bool,
 }
 
 impl Settling {
-    pub(super) fn on_synced(&mut self, now: Millis, cuts: Option<&mut Cuts>) {
+    pub(super) fn on_synced(&mut self, cuts: Option<&mut Cuts>) {
         if !std::mem::replace(&mut self.is_synced, true) {
-            self.first_cut = cuts.map(|cuts| (now, cuts.hurry()));
+            self.first_cut = cuts.map(Cuts::hurry);
         }
     }
 
@@ -49,15 +46,9 @@ impl Settling {
         self.is_synced
     }
 
-    /// Whether the barrier was completed a moment ago.
-    pub(super) fn is_young(&self, now: Millis) -> bool {
-        self.first_cut
-            .is_some_and(|(at, _)| now - at < ADMISSION_WAITS)
-    }
-
     /// Begins a round after a cut, if the view has no base yet, or the disk has records to remove.
     pub(super) fn on_written(&mut self, cut: u64, holds: bool, cuts: &Cuts, rounds: &mut Rounds) {
-        let follows_barrier = self.first_cut.is_some_and(|(_, first)| cut >= first);
+        let follows_barrier = self.first_cut.is_some_and(|first| cut >= first);
         let lacks_base = cuts.note().base < cuts.note().epoch;
         if follows_barrier && self.round.is_none() && (lacks_base || holds) {
             self.round = Some((rounds.ask(lacks_base), cut));

@@ -256,6 +256,16 @@ impl Contacts {
         }
     }
 
+    /// The names that nobody has met, and that stand for the address of that life: a list may call a node by another host.
+    pub(super) fn other_names_of(&self, life: &NodeId) -> Vec<NodeId> {
+        let addr = self.contacts.get(&life.name).map(|it| &it.member.addr);
+        let same = self
+            .known()
+            .filter(|it| Some(&it.addr) == addr && !it.addr.is_empty());
+        let ids = same.map(|it| it.id.clone());
+        ids.filter(|id| id.incarnation == NEVER_MET).collect()
+    }
+
     /// Drops the name of a node of another cluster, unless an operator or this node's own cluster has named it.
     pub(super) fn drop_hearsay(&mut self, name: &NodeName) {
         let is_hearsay = |contact: &Contact| !contact.listed && !self.fellows.contains(name);

@@ -15,6 +15,7 @@
 //!
 //! A folder is waited for until an operator forgets its node. If the others have everything, they wait for [`PATIENCE`] only. This is
 //! so for one missing member, or for several that are known not to run: two may have gone on with a vote that a third has forgotten.
+//! Nodes that begin by number wait no longer either when that many are there: their platform has replaced the others, with their folders.
 //!
 //! A node that shows the folder of a former member has taken its place, whatever it is called now.
 //!
@@ -191,19 +192,20 @@ impl Restore {
             epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
             disks: roll.disks(),
             memories: roll.memories(),
+            behind: roll.behind(),
             missing: missing.collect(),
             is_lossy,
         }))
     }
 
-    /// The lives that have been waited for long enough. Nobody waits for their folders from now on.
-    pub(super) fn give_up(&mut self, folders: Folders<'_>) -> Vec<NodeId> {
+    /// The lives that have been waited for long enough. Nobody waits for their folders from now on. `are_all_there`: whether the view
+    /// has as many members as there can be.
+    pub(super) fn give_up(&mut self, folders: Folders<'_>, are_all_there: bool) -> Vec<NodeId> {
         let roll = folders.are_needed().then(|| folders.roll()).flatten();
-        let awaited = roll
-            .filter(Roll::has_enough)
-            .map_or_else(Vec::new, |roll| self.awaited_in(&roll));
+        let roll = roll.filter(|roll| are_all_there || roll.has_enough());
+        let awaited = roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll));
         let may_run = |(life, why): &&(NodeId, Absence)| {
-            *why == Absence::NotThere && !folders.contacts.is_excused(&life.name)
+            *why == Absence::NotThere && !are_all_there && !folders.contacts.is_excused(&life.name)
         };
         if awaited.is_empty() || awaited.iter().filter(may_run).count() > 1 {
             self.enough_since = None;

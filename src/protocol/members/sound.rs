@@ -73,7 +73,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
     }
     let lists = restored
         .into_iter()
-        .flat_map(|it| [&it.disks, &it.memories, &it.missing]);
+        .flat_map(|it| [&it.disks, &it.memories, &it.behind, &it.missing]);
     let types = view.members.iter().map(|member| member.off_disk.len());
     if let Some(count) = lists
         .map(Vec::len)

@@ -12,6 +12,7 @@ mod healed;
 pub mod hints;
 mod lease;
 mod no_loss;
+mod on_disk;
 mod one_acker;
 mod one_cluster;
 mod one_owner;
@@ -21,7 +22,7 @@ mod reads_linearizable;
 mod timers;
 mod watchers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, NodeId};
@@ -31,6 +32,7 @@ use super::calls::{Call, Counted, News, OpId, key};
 
 pub use apart::Copies;
 pub use healed::Healed;
+pub use on_disk::Seen;
 use one_view::OneView;
 pub use possible_loss::PossibleLoss;
 
@@ -78,6 +80,9 @@ pub struct Invariants {
     reads: reads_linearizable::ReadsLinearizable,
     exports: exports::Exports,
     pub deleted: deleted::Deleted,
+    pub on_disk: on_disk::OnDisk,
+    /// The views that have gone on from disks.
+    restored: BTreeSet<Epoch>,
     pub casts: casts::Casts,
     pub timers: timers::Timers,
     pub watchers: watchers::Watchers,
@@ -226,6 +231,13 @@ impl Invariants {
         view: &View,
         leased: impl Iterator<Item = (ClusterId, Epoch, &'a NodeId)>,
     ) {
+        if view
+            .restored()
+            .is_some_and(|it| self.restored.insert(it.epoch))
+        {
+            self.on_disk.restores(view.epoch);
+            self.one_view.founded(view.cluster);
+        }
         let verdict = self.one_view.installed(node, view);
         self.judge(verdict);
         let leased: Vec<_> = leased.collect();

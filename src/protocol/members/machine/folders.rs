@@ -23,6 +23,7 @@ impl Members {
         if waits.is_empty() && facts.view.waits() {
             waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
+        waits.sort_by(|a, b| a.0.cmp(&b.0));
         waits
     }
 
@@ -61,13 +62,17 @@ impl Members {
     pub(super) fn end_waits(&mut self, out: &mut Vec<Effect>) {
         let mut restore = std::mem::take(&mut self.restore);
         let replaced = restore.replaced(self.folders(), &self.health);
-        let given_up = restore.give_up(self.folders());
+        let members = self.facts.view.members.len();
+        let are_all_there = self.roll_call.is_by_number() && members >= self.roll_call.begin_with();
+        let given_up = restore.give_up(self.folders(), are_all_there);
         self.restore = restore;
         let given_up = given_up
             .iter()
             .filter_map(|life| self.silent_life_of(&life.name));
         for life in given_up.chain(replaced).collect::<Vec<_>>() {
-            self.contacts.forget(&life);
+            for id in self.contacts.other_names_of(&life).iter().chain([&life]) {
+                self.contacts.forget(id);
+            }
             if self.facts.view.contains(&life) {
                 self.mark_dead(life, out);
             }
@@ -87,6 +92,15 @@ impl Members {
         let lives = names.iter().flat_map(|it| restore::lives_of(folders, it));
         let dead = names.iter().filter(|name| !is_only_awaited(name));
         (lives.collect(), dead.cloned().collect())
+    }
+
+    /// Whether the other disks have all that the folder of a newcomer may have. None while that is to come.
+    pub(super) fn may_empty_folder(&self, newcomer: &NodeId) -> Option<bool> {
+        let folder = self.greetings.of(newcomer).map(|it| it.folder.as_ref());
+        match folder.is_some_and(|it| it.is_none_or(|it| !it.found.has_records)) {
+            true => Some(true),
+            false => self.disks.have_all(self.facts.now, &self.facts.view),
+        }
     }
 
     /// Lets the facts say of which cluster the folder has records.

@@ -88,7 +88,7 @@ impl Members {
             Input::Synced { epoch, complete } => {
                 if epoch == facts.view.epoch && complete {
                     self.losses.on_synced(&facts.view);
-                    self.disks.on_synced(facts.now);
+                    self.disks.on_synced();
                     self.facts.on_synced();
                 }
             }

@@ -80,8 +80,10 @@ impl Members {
 
     /// The nodes that this one waits for, while it answers nobody.
     pub fn waiting_for(&self) -> Vec<NodeName> {
-        let mut names = self.missing();
-        for (name, _) in self.waits() {
+        let (mut names, waits) = (self.missing(), self.waits());
+        // Each newcomer brings a new view, in which the members have not answered yet.
+        names.retain(|name| !self.facts.view.waits() || !self.facts.links.has_name(name));
+        for (name, _) in waits {
             if !names.contains(&name) {
                 names.push(name);
             }

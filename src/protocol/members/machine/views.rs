@@ -22,24 +22,28 @@ impl Members {
         }
         let restored = self.restore.next_view(self.folders(), self.dice.seed());
         let (facts, health) = (&self.facts, &self.health);
-        let waits_for_disks = self.disks.delays_admission(facts.now, facts.view.epoch);
+        let joiner = self
+            .admission
+            .next_joiner(facts, health, self.refuses_loss());
+        let may_empty = joiner.map_or(Some(true), |it| self.may_empty_folder(&it.id));
         let everybody_follows = self.everybody().follows();
         self.vote.let_survivors_decide(everybody_follows);
         let agreement = self.vote.agreement();
         let needs = Needs {
-            joiner: self
-                .admission
-                .next_joiner(facts, health, self.refuses_loss())
-                .filter(|_| !waits_for_disks),
+            joiner: joiner.filter(|_| may_empty.is_some()),
             restored,
             leaves: self.leave.is_some() && leave::wants_mark(facts),
             has_voted: agreement.voted(),
             after_loss: everybody_follows
                 .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
         };
-        let wish = self.wishes.choose(facts, health, &needs).map(|wish| Wish {
-            view: self.losses.judge(facts, health, wish.view),
-            ..wish
+        let wish = self.wishes.choose(facts, health, &needs).map(|wish| {
+            let view = self.losses.judge(facts, health, wish.view);
+            // After a possible loss, a newcomer sets its records aside.
+            let is_needed =
+                may_empty == Some(false) && joiner.is_some_and(|it| view.contains(&it.id));
+            let view = if is_needed { view.after_loss() } else { view };
+            Wish { view, ..wish }
         });
         if let Some(next) = self.turn.next_move(facts, agreement, wish, &mut self.dice) {
             self.with_voter(out, |voter| voter.make(next));

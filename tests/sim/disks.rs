@@ -1,0 +1,301 @@
+//! The disks of the nodes, and what plays the thread that writes them. A disk lags, may be full, and loses the end that it has not synced.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use statekeeper::protocol::disks::{Cut, Effect, Folder, Found, Input, Note, Rewrite};
+use statekeeper::protocol::engine::{CutEnd, Records, Stock};
+use statekeeper::protocol::types::{Epoch, FolderId, Key, Kind};
+use statekeeper::protocol::{PARTS, members, part};
+
+use super::calls::part_of;
+use super::cluster::{Cluster, Event};
+use super::network::Place;
+
+/// With so many entries, a log is rewritten.
+const REWRITE_AT: usize = 60;
+
+/// What a disk has, in the order of writing.
+#[derive(Clone, Debug)]
+enum Entry {
+    Record(Key, Epoch, u64, Vec<u8>),
+    Removal(Key),
+    Note(Note),
+}
+
+/// The folder at one place.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    pub id: FolderId,
+    log: Vec<Entry>,
+    /// How many entries survive a power cut.
+    synced: usize,
+    pub is_full: bool,
+    /// How long a step of the writer takes at most.
+    pub lag: u64,
+    /// The life whose cut was synced last, and when that cut began.
+    pub complete: (u64, u64),
+}
+
+impl Disk {
+    pub fn new(id: FolderId) -> Self {
+        Self {
+            id,
+            log: Vec::new(),
+            synced: 0,
+            is_full: false,
+            lag: 5,
+            complete: (0, 0),
+        }
+    }
+
+    /// Loses some of the entries that are not synced.
+    pub fn cut_power(&mut self, dice: u64) {
+        let unsynced = (self.log.len() - self.synced) as u64;
+        self.log
+            .truncate(self.synced + (dice % (unsynced + 1)) as usize);
+    }
+
+    /// What a process finds that opens the folder.
+    pub fn open(&mut self) -> Folder {
+        self.synced = self.log.len();
+        Folder::new(self.id, self.found())
+    }
+
+    /// The last note that is synced.
+    pub fn note(&self) -> Option<&Note> {
+        self.log[..self.synced]
+            .iter()
+            .rev()
+            .find_map(|it| match it {
+                Entry::Note(note) => Some(note),
+                Entry::Record(..) | Entry::Removal(_) => None,
+            })
+    }
+
+    fn found(&self) -> Found {
+        let mut found = Found::default();
+        for entry in &self.log {
+            match entry {
+                Entry::Record(_, gen_, ..) => {
+                    (found.generation, found.has_records) = (found.generation.max(*gen_), true);
+                }
+                Entry::Note(note) => found.note = note.clone(),
+                Entry::Removal(_) => {}
+            }
+        }
+        found
+    }
+
+    fn stocks(&self) -> Vec<Stock> {
+        let mut stocks = vec![Stock::default(); PARTS];
+        for entry in &self.log {
+            match entry {
+                Entry::Record(key, gen_, ver, data) => {
+                    stocks[part_of(key)].put(key, *gen_, *ver, data);
+                }
+                Entry::Removal(key) => stocks[part_of(key)].remove(key),
+                Entry::Note(_) => {}
+            }
+        }
+        stocks
+    }
+}
+
+/// A batch. One record fills it, so that a part often needs several.
+struct Batch(Vec<Entry>);
+
+impl Records for Batch {
+    fn put(&mut self, kind: Kind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
+        let key = Key::new(kind, name);
+        self.0.push(Entry::Record(key, gen_, ver, data.to_vec()));
+    }
+
+    fn remove(&mut self, kind: Kind, name: &str) {
+        self.0.push(Entry::Removal(Key::new(kind, name)));
+    }
+
+    fn is_full(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+/// The state of the thread that writes the disk of a process.
+#[derive(Debug, Default)]
+pub struct Writer {
+    orders: VecDeque<Effect>,
+    cutting: Option<Cutting>,
+    last_cut: Option<Cut>,
+    to_clear: Option<Note>,
+    /// The rewrite, and its first entry.
+    rewrite: Option<(Rewrite, usize)>,
+    has_records: bool,
+    stocks: Vec<Stock>,
+    is_busy: bool,
+}
+
+/// A cut that is under way.
+#[derive(Debug)]
+struct Cutting {
+    cut: Cut,
+    began: u64,
+    /// The parts that have begun it, and how each has ended it.
+    parts: BTreeMap<usize, Option<CutEnd>>,
+    /// Whether the note is written, and only the sync is left.
+    is_noted: bool,
+}
+
+impl Cluster {
+    /// Carries out an effect of the rules of the disks.
+    pub(super) fn interpret_disks(&mut self, p: u64, effect: Effect) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        match effect {
+            Effect::Read | Effect::Clear { .. } | Effect::Cut(_) => {
+                process.writer.orders.push_back(effect);
+                if !std::mem::replace(&mut process.writer.is_busy, true) {
+                    // What the membership has told the parts before arrives first.
+                    self.pass(p, Event::Disk(p));
+                }
+            }
+            Effect::Restore {
+                has_disk,
+                has_memory,
+                off_disk,
+            } => {
+                let mut stocks = std::mem::take(&mut process.writer.stocks);
+                stocks.retain(|_| has_disk);
+                stocks.resize(PARTS, Stock::default());
+                for (at, stock) in stocks.into_iter().enumerate() {
+                    let stock = Box::new(stock.for_part(&off_disk, has_memory));
+                    self.tell_part(p, at, part::Input::Restore(stock));
+                }
+                self.count(match (has_disk, has_memory) {
+                    (_, true) => "survivors that go on from disks",
+                    (true, false) => "folders that count",
+                    (false, false) => "folders that do not count",
+                });
+            }
+            Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
+            Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
+            Effect::End(_) => self.books.violate("a node ends that nobody has told to"),
+        }
+    }
+
+    /// Takes one step of the writer.
+    pub(super) fn write_disk(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let place = process.place;
+        let answer = match process.writer.cutting.is_some() {
+            true => self.go_on_cutting(p, place),
+            false => match process.writer.orders.pop_front() {
+                Some(order) => self.begin_order(p, place, order),
+                None => return process.writer.is_busy = false,
+            },
+        };
+        if let Some(answer) = answer {
+            self.members(p, members::Input::Disk(answer));
+        }
+        let Some(process) = self.processes.get(&p) else {
+            return;
+        };
+        let lag = self.dice.between(0, self.disks[&place].lag + 1);
+        let delay = lag.max(process.passed.saturating_sub(self.now) + 1);
+        self.after(delay, Event::Disk(p));
+    }
+
+    /// Writes the last cut of a process that leaves.
+    pub(super) fn close_disk(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let (place, last) = (process.place, process.writer.last_cut.take());
+        let Some(mut cut) = last else { return };
+        let noted = self.disks[&place].note().map_or(0, |note| note.changes);
+        (cut.number, cut.note.changes) = (cut.number + 1, cut.note.changes.max(noted));
+        let mut answer = self.begin_order(p, place, Effect::Cut(Box::new(cut)));
+        while answer.is_none() {
+            answer = self.go_on_cutting(p, place);
+        }
+    }
+
+    fn begin_order(&mut self, p: u64, place: Place, order: Effect) -> Option<Input> {
+        let (writer, disk) = (
+            &mut self.processes.get_mut(&p)?.writer,
+            self.disks.get_mut(&place)?,
+        );
+        if let Effect::Clear { note, .. } = order {
+            writer.to_clear = Some(*note);
+            return None;
+        }
+        if let Some(note) = writer.to_clear.take_if(|_| !disk.is_full) {
+            (disk.log, disk.synced, writer.rewrite) = (vec![Entry::Note(note)], 1, None);
+        }
+        let Effect::Cut(cut) = order else {
+            let is_readable = writer.to_clear.is_none();
+            writer.stocks = disk.stocks();
+            return Some(Input::Read(
+                is_readable.then(|| Box::new(disk.open().found)),
+            ));
+        };
+        writer.last_cut = Some((*cut).clone());
+        if disk.is_full {
+            return Some(Input::NotWritten);
+        }
+        if writer.rewrite.is_none() && disk.log.len() >= REWRITE_AT {
+            writer.rewrite = Some((Rewrite::begin(cut.number, false), disk.log.len()));
+        }
+        writer.cutting = Some(Cutting {
+            cut: *cut,
+            began: self.now,
+            parts: BTreeMap::new(),
+            is_noted: false,
+        });
+        None
+    }
+
+    /// Lets one part fill one batch, or writes the note, or syncs.
+    fn go_on_cutting(&mut self, p: u64, place: Place) -> Option<Input> {
+        let (process, disk) = (self.processes.get_mut(&p)?, self.disks.get_mut(&place)?);
+        let writer = &mut process.writer;
+        let mut cutting = writer.cutting.take()?;
+        if disk.is_full {
+            return Some(Input::NotWritten);
+        }
+        let Cutting { cut, parts, .. } = &mut cutting;
+        if let Some(at) = (0..PARTS).find(|at| parts.get(at).is_none_or(Option::is_none)) {
+            let (part, mut batch) = (&mut process.parts[at].part, Batch(Vec::new()));
+            if !parts.contains_key(&at) {
+                part.begin_cut(cut, writer.rewrite.map(|(rewrite, _)| rewrite.walk()));
+            }
+            if !part.engine().is_cutting(cut.number) {
+                return Some(Input::NotWritten);
+            }
+            parts.insert(at, part.copy_next(&mut batch));
+            writer.has_records |= !batch.0.is_empty();
+            disk.log.append(&mut batch.0);
+            writer.cutting = Some(cutting);
+            return None;
+        }
+        let ends: Vec<CutEnd> = parts.values().flatten().copied().collect();
+        let holds = ends.iter().any(|end| end.oldest_held.is_some());
+        let written = cut.written(writer.has_records, holds);
+        if !std::mem::replace(&mut cutting.is_noted, true) {
+            disk.log.push(Entry::Note(written.note));
+            writer.cutting = Some(cutting);
+            return None;
+        }
+        let has_ended =
+            |(rewrite, _): &mut (Rewrite, usize)| rewrite.ends_with(cutting.cut.number, &ends);
+        let rewritten = writer.rewrite.take_if(has_ended);
+        disk.log.drain(..rewritten.map_or(0, |(_, first)| first));
+        (disk.synced, disk.complete) = (disk.log.len(), (cutting.cut.life, cutting.began));
+        writer.has_records = false;
+        if rewritten.is_some() {
+            self.count("rewrites");
+        }
+        Some(Input::Written(Box::new(written)))
+    }
+}
