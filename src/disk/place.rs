@@ -6,19 +6,24 @@
 //!   NAME.disk/aside-1/     records that the cluster has gone on without
 //! ```
 //! NAME is without the host, since a container gets a new one at each start. Several nodes of one name may share a data directory, and
-//! then have `NAME~2.disk` and so on. A node takes the folder that it had last, or else one that no running node has.
+//! then have `NAME~2.disk` and so on. A node takes the folder that it had last, or else one that no running node has. Of these it takes
+//! the one that was written last: the others may be of nodes that have left the cluster, which would wait for the folders of its members.
 
+use std::cmp::Reverse;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::error::{Error, at};
 use super::file::later_format;
 use crate::protocol::types::{FolderId, NodeName};
 
 const TITLE: &str = "statekeeper folder, format ";
+
+/// The directory of the store, in a folder.
+const RECORDS: &str = "records";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
@@ -50,8 +55,7 @@ impl Place {
             _ => data.join(format!("{}~{number}.disk", node.short())),
         };
         let mut dirs: Vec<PathBuf> = (1..=FOLDERS_MAX).map(dir).collect();
-        // Those that exist come first, in their order.
-        dirs.sort_by_cached_key(|dir| !dir.exists());
+        dirs.sort_by_cached_key(|dir| (!dir.exists(), Reverse(last_written(dir))));
         let is_ours = |dir: &&PathBuf| {
             let label = Label::read(dir).ok().flatten();
             label.is_some_and(|label| label.node == node.as_str())
@@ -74,7 +78,7 @@ impl Place {
 
     /// The directory of the store.
     pub(super) fn records(&self) -> PathBuf {
-        self.dir.join("records")
+        self.dir.join(RECORDS)
     }
 
     /// Creates the directory of the store, unless it is there.
@@ -204,6 +208,13 @@ pub(super) fn private_file() -> OpenOptions {
 /// Brings the names in a directory to the disk.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+/// When the records in a folder were written last. None if it has none.
+fn last_written(dir: &Path) -> Option<SystemTime> {
+    let files = fs::read_dir(dir.join(RECORDS)).ok()?.flatten();
+    let times = files.filter_map(|file| file.metadata().ok()?.modified().ok());
+    times.max()
 }
 
 /// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.

@@ -1,1 +1,426 @@
-//! What a node counts on, with real files.
+//! What a node counts on, with real files. This file has the scenes of one store.
+
+mod damage;
+mod folders;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tempfile::{TempDir, tempdir};
+
+use super::file::{FRAME_LEN, HEAD_LEN};
+use super::{Batch, Contents, Entry, Error, Limit, Place, Store};
+use crate::protocol::disks::Note;
+use crate::protocol::engine::Records as _;
+use crate::protocol::types::{Epoch, Kind, NodeName};
+
+const KIND: Kind = Kind(7);
+
+/// The latest data of each name.
+type Records = BTreeMap<String, Vec<u8>>;
+
+/// A data directory with the folder of one node.
+struct Data(TempDir);
+
+impl Data {
+    fn new() -> Self {
+        Self(tempdir().expect("a directory"))
+    }
+
+    /// The store, before it has looked at its files.
+    fn store(&self, limit: Limit) -> Store {
+        let place = Place::take(self.0.path(), &NodeName::new("a@here"));
+        Store::new(place.expect("the folder is free"), limit)
+    }
+
+    /// Does what a node does at its start.
+    fn try_open(&self) -> Result<(Store, Contents, Records), Error> {
+        let mut store = self.store(Limit::DEFAULT);
+        let opened = store.open()?;
+        let (_, records) = read(&mut store)?;
+        Ok((store, opened, records))
+    }
+
+    #[track_caller]
+    fn open(&self) -> (Store, Contents, Records) {
+        self.try_open().expect("the store opens")
+    }
+
+    /// Why the store does not open. Its files are as before.
+    #[track_caller]
+    fn refused(&self) -> Error {
+        let before = tree(&self.dir());
+        let error = self.try_open().expect_err("the store is refused");
+        assert_eq!(tree(&self.dir()), before, "{error}");
+        error
+    }
+
+    fn dir(&self) -> PathBuf {
+        self.0.path().join("a.disk/records")
+    }
+
+    fn file(&self, number: u64) -> PathBuf {
+        self.dir().join(format!("{number:010}.records"))
+    }
+
+    /// How many bytes the files have, as the system tells.
+    fn bytes(&self) -> u64 {
+        let files = fs::read_dir(self.dir()).expect("a directory").flatten();
+        let len = |file: fs::DirEntry| file.metadata().expect("a length").len();
+        files.map(len).sum()
+    }
+}
+
+/// All files below a directory, with their bytes.
+fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(dir).expect("a directory").flatten() {
+        let path = entry.path();
+        match path.is_dir() {
+            true => files.extend(tree(&path)),
+            false => files.extend([(path.clone(), bytes_of(&path))]),
+        }
+    }
+    files
+}
+
+fn bytes_of(file: &Path) -> Vec<u8> {
+    fs::read(file).expect("a file")
+}
+
+fn replace(file: &Path, bytes: impl AsRef<[u8]>) {
+    fs::write(file, bytes).expect("the file is written");
+}
+
+fn read(store: &mut Store) -> Result<(Contents, Records), Error> {
+    let mut records = Records::new();
+    let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
+    let contents = store.read(|entry| match *entry {
+        Entry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
+        Entry::Removal { name, .. } => drop(records.remove(&text(name))),
+        Entry::Note(_) => {}
+    })?;
+    Ok((contents, records))
+}
+
+fn batch(records: &[(&str, &str)]) -> Batch {
+    let mut batch = Batch::default();
+    for (name, data) in records {
+        batch.put(KIND, name, Epoch(1), 1, data.as_bytes());
+    }
+    batch
+}
+
+fn removal(name: &str) -> Batch {
+    let mut batch = Batch::default();
+    batch.remove(KIND, name);
+    batch
+}
+
+fn note(changes: u64) -> Note {
+    Note {
+        changes,
+        ..Note::default()
+    }
+}
+
+#[track_caller]
+fn write(store: &mut Store, records: &[(&str, &str)]) {
+    store.write(&batch(records)).expect("the store writes");
+}
+
+/// Writes a file with these records, and closes the store.
+fn run(data: &Data, records: &[(&str, &str)]) {
+    let (mut store, ..) = data.open();
+    write(&mut store, records);
+    store.close().expect("the store closes");
+}
+
+fn records(records: &[(&str, &str)]) -> Records {
+    let owned = |(name, data): &(&str, &str)| ((*name).to_owned(), data.as_bytes().to_vec());
+    records.iter().map(owned).collect()
+}
+
+#[test]
+fn a_closed_store_has_lost_nothing() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, contents, all) = data.open();
+    assert_eq!((contents, all), (Contents::default(), Records::new()));
+    write(&mut store, &[("a", "1"), ("b", "1")]);
+    write(&mut store, &[("a", "2")]);
+    store.write(&removal("b"))?;
+    store.close()?;
+    drop(store);
+
+    for _ in 0..2 {
+        let (_store, contents, all) = data.open();
+        assert!(contents.was_closed && contents.written_ms.is_some());
+        assert_eq!(all, records(&[("a", "2")]));
+    }
+    Ok(())
+}
+
+#[test]
+fn entries_come_back_as_they_were_written() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let (name, kind) = ("n".repeat(255), Kind(u32::MAX));
+    let mut batch = Batch::default();
+    batch.put(kind, &name, Epoch(u64::MAX), u64::MAX - 1, b"");
+    batch.remove(KIND, "ü");
+    store.write(&batch)?;
+    let record = Entry::Record {
+        kind,
+        name: name.as_bytes(),
+        gen_: Epoch(u64::MAX),
+        ver: u64::MAX - 1,
+        data: b"",
+    };
+    let removal = Entry::Removal {
+        kind: KIND,
+        name: "ü".as_bytes(),
+    };
+    let mut expected = [record, removal].into_iter();
+    store.read(|entry| assert_eq!(Some(entry), expected.next().as_ref()))?;
+    assert_eq!(expected.next(), None);
+    Ok(())
+}
+
+#[test]
+fn a_reader_finds_the_last_note_and_the_latest_generation() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    store.write(&Batch::of_note(&note(1)))?;
+    assert!(!read(&mut store)?.0.found.has_records);
+    store.write(&Batch::of_note(&note(2)))?;
+    let mut batch = Batch::default();
+    batch.put(KIND, "a", Epoch(9), 1, b"x");
+    batch.put(KIND, "b", Epoch(4), 1, b"x");
+    store.write(&batch)?;
+    drop(store);
+    let found = data.open().1.found;
+    assert_eq!((found.note, found.generation), (note(2), Epoch(9)));
+    assert!(found.has_records);
+    Ok(())
+}
+
+#[test]
+fn an_end_that_was_cut_off_costs_the_last_batch_and_is_told() {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    write(&mut store, &[("a", "1")]);
+    write(&mut store, &[("a", "2"), ("b", "2")]);
+    drop(store);
+    let whole = bytes_of(&data.file(1));
+    replace(&data.file(1), &whole[..whole.len() - 1]);
+
+    let (_, contents, all) = data.open();
+    assert_eq!((contents.was_closed, all), (false, records(&[("a", "1")])));
+    // The torn end is no damage later on, when other files follow.
+    run(&data, &[("c", "3")]);
+    let (_, contents, all) = data.open();
+    assert!(contents.was_closed);
+    assert_eq!(all, records(&[("a", "1"), ("c", "3")]));
+}
+
+#[test]
+fn a_played_power_cut_takes_all_that_was_not_synced() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    store.play_power_cuts();
+    write(&mut store, &[("a", "1")]);
+    store.sync()?;
+    write(&mut store, &[("a", "2")]);
+    drop(store);
+    let (_, contents, all) = data.open();
+    assert_eq!((contents.was_closed, all), (false, records(&[("a", "1")])));
+    Ok(())
+}
+
+#[test]
+fn a_changed_byte_is_refused_and_its_file_is_named() -> Result<(), Error> {
+    let data = Data::new();
+    run(&data, &[("a", "1")]);
+    let mut bytes = bytes_of(&data.file(1));
+    bytes[HEAD_LEN + FRAME_LEN] ^= 1;
+    replace(&data.file(1), &bytes);
+    assert!(matches!(data.refused(), Error::Damaged(path) if path == data.file(1)));
+
+    // A member goes on without these records, and keeps them for an operator.
+    let mut store = data.store(Limit::DEFAULT);
+    let aside = store.clear(true)?.expect("a place");
+    assert_eq!(Vec::from_iter(tree(&aside).into_values()), [bytes]);
+    write(&mut store, &[("b", "1")]);
+    drop(store);
+    assert_eq!(data.open().2, records(&[("b", "1")]));
+    Ok(())
+}
+
+#[test]
+fn a_missing_file_is_damage() {
+    let data = Data::new();
+    for name in ["1", "2", "3"] {
+        run(&data, &[(name, "x")]);
+    }
+    for lost in [data.file(1), data.file(2)] {
+        let bytes = bytes_of(&lost);
+        fs::remove_file(&lost).expect("the file is removed");
+        assert!(matches!(data.refused(), Error::Damaged(path) if path == lost));
+        replace(&lost, bytes);
+    }
+    assert_eq!(data.open().2.len(), 3);
+}
+
+#[test]
+fn an_end_that_is_cut_off_after_the_next_file_has_begun_is_damage() {
+    let data = Data::new();
+    for name in ["1", "2"] {
+        write(&mut data.open().0, &[(name, "x")]);
+    }
+    let whole = bytes_of(&data.file(1));
+    replace(&data.file(1), &whole[..whole.len() - 1]);
+    assert!(matches!(data.refused(), Error::Damaged(path) if path == data.file(1)));
+}
+
+#[test]
+fn the_files_of_a_later_release_are_left_alone() {
+    let data = Data::new();
+    run(&data, &[("a", "1")]);
+    replace(&data.file(2), "statekeeper records, format 2\n...");
+    assert!(matches!(data.refused(), Error::Later { format: 2, .. }));
+}
+
+#[test]
+fn a_file_without_a_head_was_never_used() {
+    let data = Data::new();
+    run(&data, &[("a", "1")]);
+    for head in [&b""[..], b"statekeeper rec", &[0; HEAD_LEN]] {
+        replace(&data.file(2), head);
+        let (_, contents, all) = data.open();
+        assert_eq!(all, records(&[("a", "1")]));
+        assert!(!contents.was_closed, "a node ran after the close");
+        assert!(!data.file(2).exists());
+    }
+}
+
+#[test]
+fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
+    let data = Data::new();
+    let mut store = data.store(Limit::MIN);
+    store.open()?;
+    write(&mut store, &[("rare", "1"), ("gone", "1")]);
+    store.write(&removal("gone"))?;
+    let (long, mut rewrites) = ("x".repeat(50_000), 0);
+    // Together these are five times the limit.
+    for number in 0..100 {
+        let busy = [("busy", &*long), ("last", &number.to_string())];
+        write(&mut store, &busy);
+        if store.wants_rewrite() {
+            store.begin_rewrite()?;
+            write(&mut store, &busy);
+            write(&mut store, &[("rare", "1")]);
+            store.end_rewrite()?;
+            assert!(!store.wants_rewrite());
+            rewrites += 1;
+        }
+        assert_eq!(store.bytes(), data.bytes());
+    }
+    assert!((5..=12).contains(&rewrites), "{rewrites}");
+    drop(store);
+    let all = records(&[("busy", &long), ("last", "99"), ("rare", "1")]);
+    assert_eq!(data.open().2, all);
+    Ok(())
+}
+
+#[test]
+fn far_below_the_limit_a_rewrite_waits_until_most_bytes_are_old_versions() {
+    // The system tells no free room for this path, so the room on this machine does not count.
+    let data = Data::new();
+    let wants = |mib: u64, rewritten_mib: u64| {
+        Limit::DEFAULT.wants_rewrite(&data.dir(), mib << 20, rewritten_mib << 20)
+    };
+    assert!(!wants(64, 0) && wants(65, 0));
+    assert!(!wants(2_064, 1_000) && wants(2_065, 1_000));
+    // Above half of the limit, a fifth of old versions is enough.
+    assert!(!wants(20_000, 16_000) && wants(20_001, 16_000));
+}
+
+#[test]
+fn a_full_file_is_followed_by_the_next_one() {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let long = "x".repeat(4 << 20);
+    for number in 0..17 {
+        write(&mut store, &[("a", &long), (&number.to_string(), "x")]);
+    }
+    drop(store);
+    assert!(data.file(2).exists() && !data.file(3).exists());
+    assert_eq!(data.open().2.len(), 18);
+}
+
+#[test]
+fn a_rewrite_that_did_not_end_changes_nothing() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    write(&mut store, &[("a", "1"), ("b", "1")]);
+    store.begin_rewrite()?;
+    write(&mut store, &[("a", "2")]);
+    drop(store);
+    assert_eq!(data.open().2, records(&[("a", "2"), ("b", "1")]));
+    Ok(())
+}
+
+#[test]
+fn files_that_a_power_cut_brings_back_do_not_count() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    write(&mut store, &[("a", "1"), ("gone", "1")]);
+    let old = bytes_of(&data.file(1));
+    store.begin_rewrite()?;
+    write(&mut store, &[("a", "1")]);
+    store.end_rewrite()?;
+    drop(store);
+    replace(&data.file(1), old);
+    assert_eq!(data.open().2, records(&[("a", "1")]));
+    assert!(!data.file(1).exists());
+    Ok(())
+}
+
+#[test]
+fn at_the_limit_a_batch_is_refused_whole_and_the_store_still_closes() -> Result<(), Error> {
+    let data = Data::new();
+    let mut store = data.store(Limit::MIN);
+    store.open()?;
+    let long = "x".repeat(400_000);
+    write(&mut store, &[("a", &long), ("b", &long)]);
+    let before = data.bytes();
+    let refused = store.write(&batch(&[("c", "1"), ("d", &long)]));
+    assert!(matches!(refused, Err(Error::AtLimit(limit)) if limit == Limit::MIN.0));
+    assert_eq!((store.bytes(), data.bytes()), (before, before));
+    store.close()?;
+    drop(store);
+    let (_, contents, all) = data.open();
+    assert!(contents.was_closed);
+    assert_eq!(all, records(&[("a", &long), ("b", &long)]));
+    Ok(())
+}
+
+#[test]
+fn a_store_above_a_lowered_limit_can_be_read() -> Result<(), Error> {
+    let data = Data::new();
+    run(&data, &[("a", &"x".repeat(2 << 20))]);
+    let mut store = data.store(Limit::MIN);
+    store.open()?;
+    assert_eq!(read(&mut store)?.1.len(), 1);
+    let refused = store.write(&batch(&[("b", "1")]));
+    assert!(matches!(refused, Err(Error::AtLimit(_))));
+    Ok(())
+}
+
+#[test]
+fn without_a_limit_the_records_still_leave_room_for_others() {
+    let data = Data::new();
+    let refused = Limit(u64::MAX).check(data.0.path(), 0, u64::MAX / 2);
+    assert!(matches!(refused, Err(Error::Crowded(_))), "{refused:?}");
+}

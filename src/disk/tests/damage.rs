@@ -1,0 +1,276 @@
+//! Properties of the format: whatever a store has done, a reader finds each cut and each flipped bit, or nothing is lost.
+
+use std::path::{Path, PathBuf};
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::Index;
+
+use super::{Data, KIND, Records, bytes_of, note, read, replace, run, tree};
+use crate::disk::{Batch, Error, Store};
+use crate::protocol::engine::Records as _;
+use crate::protocol::types::Epoch;
+
+/// What a node does with its store.
+#[derive(Clone, Debug)]
+enum Step {
+    /// Writes one batch. A name without data is removed.
+    Write(Vec<(u8, Option<Vec<u8>>)>),
+    Note,
+    Sync,
+    /// Closes the store, and starts again.
+    Close,
+    /// Starts again without a close. The system writes what the process has left.
+    Kill,
+    /// Begins a rewrite, and writes all records and the note once more.
+    BeginRewrite,
+    EndRewrite,
+}
+
+/// What a store has: its records, and the number of its last note.
+type State = (Records, u64);
+
+/// A store, and all that it has had.
+struct History {
+    /// None only between two starts.
+    store: Option<Store>,
+    /// The state after each batch.
+    states: Vec<State>,
+    /// The last state that is known to be on disk.
+    synced: usize,
+    /// The last file, and its length at the last sync.
+    end: Option<(PathBuf, usize)>,
+    data: Data,
+}
+
+impl History {
+    fn of(steps: &[Step]) -> Self {
+        let data = Data::new();
+        let mut history = Self {
+            store: Some(data.open().0),
+            states: vec![State::default()],
+            synced: 0,
+            end: None,
+            data,
+        };
+        for step in steps {
+            history.take(step).expect("the store works");
+        }
+        history
+    }
+
+    fn take(&mut self, step: &Step) -> Result<(), Error> {
+        let (mut records, noted) = self.last().clone();
+        match step {
+            Step::Write(changes) => {
+                let mut batch = Batch::default();
+                for (name, data) in changes {
+                    let name = name.to_string();
+                    if let Some(data) = data {
+                        batch.put(KIND, &name, Epoch(1), 1, data);
+                        records.insert(name, data.clone());
+                    } else {
+                        batch.remove(KIND, &name);
+                        records.remove(&name);
+                    }
+                }
+                self.states.push((records, noted));
+                return self.store().write(&batch);
+            }
+            Step::Note => {
+                self.states.push((records, noted + 1));
+                return self.store().write(&Batch::of_note(&note(noted + 1)));
+            }
+            Step::Sync => self.store().sync()?,
+            Step::Close => {
+                self.store().close()?;
+                assert!(self.start_again());
+            }
+            Step::Kill => drop(self.start_again()),
+            Step::BeginRewrite => {
+                let mut batch = Batch::of_note(&note(noted));
+                for (name, data) in &records {
+                    batch.put(KIND, name, Epoch(1), 1, data);
+                }
+                self.store().begin_rewrite()?;
+                self.store().write(&batch)?;
+                self.store().sync()?;
+            }
+            Step::EndRewrite => {
+                self.store().sync()?;
+                self.store().end_rewrite()?;
+            }
+        }
+        self.synced = self.states.len() - 1;
+        let last = tree(&self.data.dir()).pop_last();
+        self.end = last.map(|(file, bytes)| (file, bytes.len()));
+        Ok(())
+    }
+
+    /// Opens the store again, and checks that it has everything. Returns whether it was closed.
+    fn start_again(&mut self) -> bool {
+        self.store = None;
+        let (store, contents, records) = self.data.open();
+        assert_eq!(&(records, contents.found.note.changes), self.last());
+        self.store = Some(store);
+        contents.was_closed
+    }
+
+    fn store(&mut self) -> &mut Store {
+        self.store.as_mut().expect("a store")
+    }
+
+    fn last(&self) -> &State {
+        self.states.last().expect("the empty state at least")
+    }
+
+    /// What a reader finds while the file has these bytes, and whether it takes the store for closed. None if it refuses the store.
+    fn read_with(&mut self, file: &Path, bytes: &[u8]) -> Option<(State, bool)> {
+        let whole = bytes_of(file);
+        replace(file, bytes);
+        let found = read(self.store());
+        replace(file, whole);
+        match found {
+            Ok((contents, records)) => {
+                Some(((records, contents.found.note.changes), contents.was_closed))
+            }
+            Err(Error::Damaged(_) | Error::Later { .. }) => None,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// Checks that the reader tells of a loss, and that what is left is a state that the store once had. So no batch is there in part,
+    /// and no note is there without the records before it.
+    fn check(&mut self, file: &Path, bytes: &[u8]) {
+        if let Some((state, was_closed)) = self.read_with(file, bytes) {
+            assert!(self.states.contains(&state), "{state:?}");
+            assert!(!was_closed || state == *self.last(), "a silent loss");
+        }
+    }
+
+    /// Checks that a flipped bit in a closed store never passes for the end that a power cut takes.
+    fn check_flip_after_close(&mut self, file: &Path, bytes: &[u8]) {
+        if let Some((state, was_closed)) = self.read_with(file, bytes) {
+            assert_eq!((&state, was_closed), (self.last(), false));
+        }
+    }
+
+    fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
+        tree(&self.data.dir()).into_iter().collect()
+    }
+}
+
+fn flipped(bytes: &[u8], bit: usize) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    bytes[bit / 8] ^= 1 << (bit % 8);
+    bytes
+}
+
+/// A step that does not sync.
+fn write() -> impl Strategy<Value = Step> {
+    let data = proptest::option::weighted(0.8, vec(any::<u8>(), 0..60));
+    prop_oneof![
+        2 => vec((0..8_u8, data), 1..4).prop_map(Step::Write),
+        1 => Just(Step::Note),
+    ]
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let step = prop_oneof![
+        10 => write(),
+        2 => Just(Step::Sync),
+        1 => Just(Step::Close),
+        1 => Just(Step::Kill),
+        1 => Just(Step::BeginRewrite),
+        2 => Just(Step::EndRewrite),
+    ];
+    vec(step, 0..30)
+}
+
+#[test]
+fn every_cut_and_every_flipped_bit_of_a_store_of_several_files_is_found() {
+    let put = |name| Step::Write(vec![(name, Some(vec![name])), (name - 1, None)]);
+    let mut history = History::of(&[
+        put(1),
+        Step::BeginRewrite,
+        Step::EndRewrite,
+        put(3),
+        Step::Close,
+        put(5),
+        Step::Kill,
+        put(6),
+        Step::Note,
+        Step::Close,
+    ]);
+    assert_eq!(history.files().len(), 4);
+    for (file, bytes) in history.files() {
+        for len in 0..bytes.len() {
+            history.check(&file, &bytes[..len]);
+        }
+        for bit in 0..8 * bytes.len() {
+            history.check_flip_after_close(&file, &flipped(&bytes, bit));
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn whatever_happens_the_store_has_what_the_memory_has(steps in steps()) {
+        let mut history = History::of(&steps);
+        prop_assert_eq!(history.store().bytes(), history.data.bytes());
+        history.start_again();
+    }
+
+    #[test]
+    fn a_cut_or_a_flipped_bit_is_told_or_nothing_is_lost(steps in steps(), places in vec(any::<Index>(), 8)) {
+        let mut history = History::of(&steps);
+        for (file, bytes) in history.files() {
+            for place in &places {
+                history.check(&file, &bytes[..place.index(bytes.len())]);
+                history.check(&file, &flipped(&bytes, place.index(8 * bytes.len())));
+            }
+        }
+    }
+
+    #[test]
+    fn a_closed_store_with_a_flipped_bit_is_refused_or_has_everything(steps in steps(), places in vec(any::<Index>(), 8)) {
+        let mut history = History::of(&[steps, vec![Step::Close]].concat());
+        for (file, bytes) in history.files() {
+            for place in &places {
+                history.check_flip_after_close(&file, &flipped(&bytes, place.index(8 * bytes.len())));
+            }
+        }
+    }
+
+    /// The disk has got some blocks after the last sync, but not all. The last batch is a note, which may be whole behind a hole.
+    #[test]
+    fn a_power_cut_takes_nothing_that_was_synced_and_leaves_no_note_without_its_records(
+        steps in steps(),
+        unsynced in vec(write(), 1..6),
+        (hole, hole_len) in (any::<Index>(), 1..100_usize),
+        cut in proptest::option::of(any::<Index>()),
+    ) {
+        let (sync, last) = (vec![Step::Note, Step::Sync], vec![Step::Note]);
+        let mut history = History::of(&[steps, sync, unsynced, last].concat());
+        history.store = None;
+        let (file, synced_len) = history.end.clone().expect("a file");
+        let mut bytes = bytes_of(&file);
+        let open_len = bytes.len() - synced_len;
+        bytes.iter_mut().skip(synced_len + hole.index(open_len)).take(hole_len).for_each(|byte| *byte = 0);
+        bytes.truncate(synced_len + cut.map_or(open_len, |cut| cut.index(open_len)));
+        replace(&file, bytes);
+
+        let (_, contents, mut records) = history.data.open();
+        let noted = contents.found.note.changes;
+        prop_assert!(!contents.was_closed);
+        prop_assert!(history.states[history.synced..].contains(&(records.clone(), noted)));
+
+        // The hole is no damage later on, and the batches behind it do not come back.
+        run(&history.data, &[("later", "1")]);
+        records.insert("later".to_owned(), b"1".to_vec());
+        let (_, contents, later) = history.data.open();
+        prop_assert_eq!((later, contents.found.note.changes), (records, noted));
+    }
+}

@@ -1,0 +1,162 @@
+//! Which folder a node takes, and what it keeps aside there.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, SystemTime};
+
+use super::{Data, bytes_of, read, records, replace, run, tree, write};
+use crate::disk::{Error, Limit, Place, Store};
+use crate::protocol::types::NodeName;
+
+fn try_take(data: &Data, node: &str) -> Result<Place, Error> {
+    Place::take(data.0.path(), &NodeName::new(node))
+}
+
+#[track_caller]
+fn take(data: &Data, node: &str) -> Place {
+    try_take(data, node).expect("a folder")
+}
+
+fn name(place: &Place) -> &str {
+    let name = place.dir().file_name().and_then(|name| name.to_str());
+    name.expect("a name")
+}
+
+#[test]
+fn a_node_on_another_host_has_the_same_folder() {
+    let data = Data::new();
+    let id = take(&data, "a@one").id();
+    let again = take(&data, "a@two");
+    assert_eq!((name(&again), again.id()), ("a.disk", id));
+    let other = take(&data, "b@two");
+    assert_eq!(name(&other), "b.disk");
+    assert_ne!(other.id(), id);
+}
+
+#[test]
+fn nodes_of_one_short_name_get_a_folder_each_and_take_their_own_again() {
+    let data = Data::new();
+    let places = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
+    let names = places.each_ref().map(name);
+    assert_eq!(names, ["a.disk", "a~2.disk", "a~3.disk"]);
+    drop(places);
+    assert_eq!(name(&take(&data, "a@three")), "a~3.disk");
+    assert_eq!(name(&take(&data, "a@two")), "a~2.disk");
+}
+
+#[test]
+fn a_newcomer_takes_a_free_folder_before_it_creates_one() {
+    let data = Data::new();
+    let [first, second, third] = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
+    let gone = first.dir().to_owned();
+    drop((first, third));
+    fs::remove_dir_all(gone).expect("the folder is removed");
+    let newcomer = take(&data, "a@four");
+    assert_eq!(name(&newcomer), "a~3.disk");
+    assert_eq!(name(&take(&data, "a@five")), "a.disk");
+    drop(second);
+}
+
+/// An update has started new containers before it stopped the old ones. Then all are stopped, and start under new names.
+#[test]
+fn a_newcomer_takes_the_free_folder_that_was_written_last() -> Result<(), Error> {
+    let data = Data::new();
+    let places = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
+    for (place, hours) in places.into_iter().zip([3, 1, 2]) {
+        let file = place.records().join("0000000001.records");
+        let mut store = Store::new(place, Limit::DEFAULT);
+        store.open()?;
+        store.close()?;
+        let time = SystemTime::now() - Duration::from_secs(hours * 3_600);
+        let dated = File::open(file).and_then(|file| file.set_modified(time));
+        dated.expect("the file gets that time");
+    }
+    let places = ["a@four", "a@five", "a@six"].map(|node| take(&data, node));
+    let names = places.each_ref().map(name);
+    assert_eq!(names, ["a~2.disk", "a~3.disk", "a.disk"]);
+    Ok(())
+}
+
+#[test]
+fn a_second_node_of_the_same_name_is_refused() {
+    let data = Data::new();
+    let first = take(&data, "a@one");
+    let refused = try_take(&data, "a@one");
+    assert!(matches!(refused, Err(Error::Locked(dir)) if dir == first.dir()));
+    drop(first);
+    assert_eq!(name(&take(&data, "a@one")), "a.disk");
+}
+
+#[test]
+fn the_folder_of_a_later_release_is_left_alone() {
+    let data = Data::new();
+    let dir = data.0.path().join("a.disk");
+    fs::create_dir(&dir).expect("a folder");
+    let label = "statekeeper folder, format 2\nid 01\nnode a@one\n";
+    replace(&dir.join("folder"), label);
+    let before = tree(data.0.path());
+    for node in ["a@one", "a@two"] {
+        let refused = try_take(&data, node);
+        assert!(matches!(refused, Err(Error::Later { format: 2, .. })));
+        assert_eq!(tree(data.0.path()), before);
+    }
+}
+
+#[test]
+fn a_folder_names_its_format_in_words_and_is_another_one_without_its_label() {
+    let data = Data::new();
+    let id = take(&data, "a@one").id();
+    let label = data.0.path().join("a.disk/folder");
+    assert!(bytes_of(&label).starts_with(b"statekeeper folder, format 1\n"));
+    replace(&label, [0xff; 40]);
+    let again = take(&data, "a@one");
+    assert_eq!(name(&again), "a.disk");
+    assert_ne!(again.id(), id);
+}
+
+#[test]
+fn only_its_user_can_read_a_folder() {
+    let data = Data::new();
+    run(&data, &[("a", "1")]);
+    let dir = data.0.path().join("a.disk");
+    for path in tree(&dir).into_keys().chain([data.dir(), dir.clone()]) {
+        let mode = fs::metadata(&path).expect("a file").permissions().mode();
+        assert_eq!(mode & 0o077, 0, "{}", path.display());
+    }
+}
+
+#[test]
+fn a_folder_keeps_the_last_three_sets_of_records_aside() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let mut sets = Vec::new();
+    // More than nine, since the numbers must not be compared as text.
+    for number in 1..=11 {
+        write(&mut store, &[("set", &number.to_string())]);
+        sets.push(store.clear(true)?.expect("a place"));
+    }
+    assert_eq!(store.clear(true)?, None, "no records push out old ones");
+    let kept = sets.iter().filter(|set| set.exists());
+    assert!(kept.eq(&sets[8..]));
+
+    // An operator can put a set back.
+    fs::rename(&sets[9], data.dir()).expect("the set moves");
+    store.open()?;
+    assert_eq!(read(&mut store)?.1, records(&[("set", "10")]));
+    Ok(())
+}
+
+#[test]
+fn a_store_that_is_emptied_leaves_no_records_and_keeps_its_folder() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let (id, before) = (store.place().id(), tree(data.0.path()));
+    write(&mut store, &[("a", "1")]);
+    assert_eq!(store.clear(false)?, None);
+    assert_eq!((store.bytes(), tree(data.0.path())), (0, before));
+    write(&mut store, &[("b", "1")]);
+    drop(store);
+    let (store, _, all) = data.open();
+    assert_eq!((store.place().id(), all), (id, records(&[("b", "1")])));
+    Ok(())
+}
