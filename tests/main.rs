@@ -15,6 +15,7 @@ mod chat;
 mod circles;
 mod cluster;
 mod deploy;
+mod disks;
 mod hall;
 mod handlers;
 mod large;

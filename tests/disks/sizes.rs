@@ -1,0 +1,149 @@
+//! Large states, and the limit of a folder.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde::{Deserialize, Serialize};
+use statekeeper::testing::Cluster;
+use statekeeper::{
+    Answer, CallError, Context, DiskError, GenServer, Node, ReplyTo, VALUE_BYTES_MAX,
+};
+
+use super::{
+    Counter, Res, add, add_to_all, cut_power_and_start, flush, records_in, server, three_with_data,
+    until, with_disk,
+};
+use crate::support::PATIENCE;
+
+/// The least that `disk_max` takes.
+const LIMIT: u64 = 1 << 20;
+
+/// Holds bytes.
+struct Shelf;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Put(Bytes, ReplyTo<()>),
+    Get(ReplyTo<Bytes>),
+}
+
+impl GenServer for Shelf {
+    const NAME: &'static str = "shelf";
+    type State = Bytes;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Res<Bytes> {
+        Ok(Bytes::new())
+    }
+
+    async fn handle_call(&self, _: &Context<Self>, call: Call, held: &mut Bytes) -> Res<Answer> {
+        match call {
+            Call::Put(bytes, to) => {
+                *held = bytes;
+                to.reply(&())
+            }
+            Call::Get(to) => to.reply(held),
+        }
+    }
+}
+
+fn noise(seed: u64, len: usize) -> Bytes {
+    let mut bytes = vec![0; len];
+    StdRng::seed_from_u64(seed).fill(&mut bytes[..]);
+    bytes.into()
+}
+
+async fn put(node: &Node, key: &str, bytes: &Bytes) -> Result<(), CallError> {
+    let shelf = server::<Shelf>(node, key);
+    shelf.call(|to| Call::Put(bytes.clone(), to)).await
+}
+
+async fn get(node: &Node, key: &str) -> Result<Bytes, CallError> {
+    server::<Shelf>(node, key).call(Call::Get).await
+}
+
+fn bytes_in(folder: &Path) -> u64 {
+    let files = records_in(folder).into_iter();
+    files.flat_map(std::fs::metadata).map(|it| it.len()).sum()
+}
+
+#[tokio::test]
+async fn the_largest_state_comes_back_with_its_last_small_change() -> Res {
+    let cluster = Cluster::start(3, |config| with_disk(config).register(Shelf)).await?;
+    let (node, first) = (cluster.node(0), noise(1, VALUE_BYTES_MAX - 1_024));
+    put(&node, "large", &first).await?;
+    flush(&node).await?;
+    // The keeper gets only the piece that has changed.
+    let mut second = first.to_vec();
+    second[VALUE_BYTES_MAX / 2] ^= 1;
+    let second = Bytes::from(second);
+    put(&node, "large", &second).await?;
+    flush(&node).await?;
+    cut_power_and_start(&cluster).await?;
+    assert!(get(&cluster.node(1), "large").await? == second);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost() -> Res {
+    const SHELVES: u64 = 12;
+    const ROUNDS: u64 = 40;
+    const LEN: usize = 10_000;
+    let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
+    let (cluster, data) = three_with_data(builder).await?;
+    let node = cluster.node(0);
+    // No change brings these into the new files: the rewrites must.
+    add_to_all::<Counter>(&node, 1, 1).await?;
+    // Each disk gets several times its limit.
+    for round in 0..ROUNDS {
+        let one = async |key: u64| put(&node, &key.to_string(), &noise(round + key, LEN)).await;
+        try_join_all((0..SHELVES).map(one)).await?;
+        flush(&node).await?;
+        for node in 0..3 {
+            let bytes = bytes_in(&data.join(format!("node{node}.disk")));
+            assert!(bytes <= LIMIT, "{bytes} bytes in round {round}");
+        }
+    }
+    cut_power_and_start(&cluster).await?;
+    for key in 0..SHELVES {
+        let held = get(&cluster.node(1), &key.to_string()).await?;
+        assert!(held == noise(ROUNDS - 1 + key, LEN), "shelf {key}");
+    }
+    add_to_all::<Counter>(&cluster.node(1), 0, 1).await
+}
+
+#[tokio::test]
+async fn at_the_limit_answers_go_on_and_the_node_says_so_until_there_is_room_again() -> Res {
+    let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
+    let cluster = Cluster::start(2, builder).await?;
+    let node = cluster.node(0);
+    put(&node, "large", &noise(1, 2 * LIMIT as usize)).await?;
+    until("both disks are given up", async || {
+        let disks = node.disks();
+        disks.iter().filter(|disk| disk.is_given_up).count() == 2
+    })
+    .await;
+    let trouble = node.disks().into_iter().find_map(|disk| disk.trouble);
+    assert!(trouble.is_some_and(|text| text.contains("limit")));
+    add_to_all::<Counter>(&node, 1, 1).await?;
+    let sure = add(&node.server::<Counter>("0").sure(), 1).await;
+    assert_eq!(sure, Err(CallError::Suspended(node.view().members)));
+    let stop = node.stop_all().await;
+    assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));
+
+    assert!(server::<Shelf>(&node, "large").delete().await?);
+    node.wait_safe(PATIENCE).await?;
+    flush(&node).await?;
+    cut_power_and_start(&cluster).await?;
+    add_to_all::<Counter>(&cluster.node(1), 0, 1).await
+}
+
+#[tokio::test]
+async fn a_limit_that_is_too_small_is_refused() {
+    let refused = Cluster::start(2, |config| with_disk(config).disk_max(LIMIT - 1)).await;
+    let error = refused.expect_err("the limit is too small").to_string();
+    assert!(error.contains("disk_max"), "{error}");
+}

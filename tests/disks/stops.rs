@@ -1,0 +1,123 @@
+//! Planned stops: of all nodes at once, and of one after the other.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use statekeeper::testing::Cluster;
+use statekeeper::{DiskError, Node, Stopped};
+
+use super::{
+    Counter, Res, add_to_all, cut_power_and_start, is_node, records_in, three_with_data, until,
+    with_disk,
+};
+use crate::support::PATIENCE;
+
+#[tokio::test]
+async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    for total in 1..=2 {
+        add_to_all::<Counter>(&cluster.node(0), 1, total).await?;
+        cluster.node(total as usize).stop_all().await?;
+        let stopped = join_all((0..3).map(|node| cluster.node(node).stopped())).await;
+        assert_eq!(stopped, vec![Stopped::Left(Ok(())); 3]);
+        cluster.power_on().await?;
+    }
+    add_to_all::<Counter>(&cluster.node(0), 0, 2).await
+}
+
+#[tokio::test]
+async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
+    let cluster = Cluster::start(3, |config| match is_node(&config, 2) {
+        true => Node::builder(config).register(Counter),
+        false => with_disk(config),
+    });
+    let cluster = cluster.await?;
+    let without = vec![cluster.node(2).name().clone()];
+    for (node, total) in (0..3).map(|node| cluster.node(node)).zip(1..) {
+        add_to_all::<Counter>(&node, 1, total).await?;
+        let refused = node.stop_all().await;
+        assert_eq!(refused, Err(DiskError::NoDisk(without.clone())));
+    }
+    add_to_all::<Counter>(&cluster.node(0), 0, 3).await
+}
+
+#[tokio::test]
+async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
+    try_join_all((0..3).map(async |node| cluster.node(node).leave().await)).await?;
+    cluster.power_on().await?;
+    add_to_all::<Counter>(&cluster.node(0), 0, 1).await
+}
+
+#[tokio::test]
+async fn nodes_that_leave_one_after_the_other_lose_nothing() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
+    cluster.node(0).leave().await?;
+    add_to_all::<Counter>(&cluster.node(1), 1, 2).await?;
+    cluster.node(1).leave().await?;
+    cluster.node(2).leave().await?;
+    cluster.power_on().await?;
+    add_to_all::<Counter>(&cluster.node(0), 0, 2).await
+}
+
+#[tokio::test]
+async fn a_node_that_leaves_for_good_empties_its_folder() -> Res {
+    let (cluster, data) = three_with_data(with_disk).await?;
+    add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
+    cluster.node(2).wait_safe(PATIENCE).await?;
+    let folder = data.join("node2.disk");
+    assert!(!records_in(&folder).is_empty());
+    cluster.node(2).leave_for_good().await?;
+    assert!(records_in(&folder).is_empty());
+    add_to_all::<Counter>(&cluster.node(0), 0, 1).await
+}
+
+#[tokio::test]
+async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    for (node, total) in (0..3).zip(1..) {
+        add_to_all::<Counter>(&cluster.node(node), 1, total).await?;
+        cluster.restart(node).await?;
+        cluster.node(node).wait_safe(PATIENCE).await?;
+    }
+    cut_power_and_start(&cluster).await?;
+    add_to_all::<Counter>(&cluster.node(0), 0, 3).await
+}
+
+#[tokio::test]
+async fn wait_safe_says_for_whom_a_node_waits() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let node = cluster.node(0);
+    node.wait_safe(PATIENCE).await?;
+    cluster.cut(0, 1);
+    cluster.cut(0, 2);
+    until("the node names the others", async || {
+        let told = node.wait_safe(Duration::from_millis(1)).await;
+        matches!(told, Err(DiskError::NotSafe(why)) if why.contains("node1") && why.contains("node2"))
+    })
+    .await;
+    cluster.heal();
+    Ok(node.wait_safe(PATIENCE).await?)
+}
+
+#[tokio::test]
+async fn without_disks_wait_safe_waits_for_the_memories_alone() -> Res {
+    let cluster = Cluster::start(2, |config| Node::builder(config).register(Counter)).await?;
+    Ok(cluster.node(0).wait_safe(PATIENCE).await?)
+}
+
+#[tokio::test]
+async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let node = cluster.node(1);
+    node.wait_safe(PATIENCE).await?;
+    let disks = node.disks();
+    assert!(disks.iter().map(|it| &it.node).eq(&node.view().members));
+    for disk in disks {
+        assert!(disk.has_all_copies && !disk.is_given_up, "{disk}");
+        assert_eq!(disk.bytes > Some(0), disk.node == *node.name(), "{disk:?}");
+    }
+    Ok(())
+}
