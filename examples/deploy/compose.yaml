@@ -4,15 +4,19 @@
 #   docker compose up --detach
 #   docker compose exec game statekeeper --remsh app
 #
-# For a new release, do not type 'up' alone: compose replaces all containers at once, and then all state is gone. Add two new ones first:
+# 'docker compose down' and 'up' lose nothing: the players are in the volume, which only 'down --volumes' deletes. So for a new release,
+# 'up --detach --build' is enough, if the cluster may be away for a moment. If it must answer all the time, add two new containers first:
 #
 #   docker compose build
 #   docker compose up --detach --no-recreate --scale game=5
 #
-# Then 'docker stop' and 'docker rm' the three old ones, one after the other, and type the last line again with game=3.
+# Then 'docker stop' and 'docker rm' the three old ones, one after the other, and type the last line again with game=3. Before each stop:
+#
+#   docker exec NEW_CONTAINER statekeeper --remsh app --eval wait_safe
 #
 # Swarm replaces one after the other by itself. There, 'game' is one address for all nodes, so connect to app@tasks.game. And there the
 # cookie cannot come from the environment: make it a secret with 'docker secret create', and write {external: true} in the last line.
+# Each machine of a swarm has a volume of its own. So after a stop of all, each machine needs as many replicas as it had before.
 
 services:
   game:
@@ -23,7 +27,9 @@ services:
     command: ["app", "--connect", "app@game", "--begin-with", "3", "--cookie-file", "/run/secrets/cookie"]
     secrets:
       - {source: cookie, uid: "65532", mode: 0o400}
-    # A node hands everything over before it ends, in 9 s at most.
+    # The replicas share the volume. Each takes a folder in it that no running one has, so a new container goes on where an old one ended.
+    volumes: ["data:/var/lib/statekeeper"]
+    # A node hands everything over before it ends, or writes it to its folder if all stop together. That takes 9 s at most.
     stop_grace_period: 15s
     # Swarm ends what is unhealthy for that many checks. A node that waits for others must live: it may have the last copy.
     healthcheck: {retries: 100000}
@@ -31,6 +37,9 @@ services:
     deploy:
       replicas: 3
       update_config: {parallelism: 1, order: start-first}
+
+volumes:
+  data: {}
 
 secrets:
   cookie: {environment: COOKIE}

@@ -1,6 +1,17 @@
 # Before the first 'kubectl apply -f kubernetes.yaml':
 #
 #   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
+#
+# To stop the whole cluster, scale it to 0, and later back to the same number: the players are in the volumes. For the same reason the
+# pods have no preStop hook with 'leave', which empties a volume.
+#
+# To stay with fewer pods, remove one at a time. The others expect it back until they forget it. From five to four:
+#
+#   kubectl scale statefulset app --replicas 4
+#   kubectl wait --for=delete pod/app-4
+#   kubectl exec app-0 -- statekeeper --remsh app --eval 'forget app@app-4.game'
+#   kubectl exec app-0 -- statekeeper --remsh app --eval wait_safe
+#   kubectl delete pvc data-app-4
 
 apiVersion: v1
 kind: Service
@@ -43,7 +54,14 @@ spec:
             - {name: STATEKEEPER_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             # A folder in the volume, since the volume itself belongs to root.
             - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
-          # Ready is a node that serves. So a rolling update waits for each pod until it does.
+          # A pod has started when all copies are in place, and on disk. So a rolling update waits for that before it stops the next pod,
+          # and stands still while a disk takes nothing. The command gives up after a minute; a node that waits must not be ended for that.
+          startupProbe:
+            exec: {command: [statekeeper, --remsh, app, --eval, wait_safe]}
+            periodSeconds: 2
+            timeoutSeconds: 70
+            failureThreshold: 1000000
+          # Ready is a node that serves.
           readinessProbe:
             exec: {command: [statekeeper, status]}
             periodSeconds: 2
@@ -53,18 +71,15 @@ spec:
             exec: {command: [statekeeper, --remsh, app, --eval, view]}
             timeoutSeconds: 7
             failureThreshold: 6
-          # SIGTERM alone hands everything over, too. But then the others expect the pod back, also after 'kubectl scale' has removed it.
-          # The hook ends with its node, so the event 'FailedPreStopHook' means nothing.
-          lifecycle: {preStop: {exec: {command: [statekeeper, --remsh, app, --eval, leave]}}}
           volumeMounts:
             - {name: cookie, mountPath: /etc/statekeeper, readOnly: true}
             - {name: data, mountPath: /var/lib/statekeeper}
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
-  # Where a restarted node finds its cluster: some kilobytes. The state itself is in memory.
+  # What each node holds. Give eight times the size of its players and backups: old versions stay until the node rewrites its files.
   volumeClaimTemplates:
     - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

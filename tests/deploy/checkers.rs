@@ -57,6 +57,12 @@ fn compose_knows_every_field_of_its_file() {
     check("the file for compose", &probe, &["python3", "-c", read]);
 }
 
+/// Kubernetes runs a hook at each stop, also at a stop of all. With `leave` in it, the pods would empty their volumes.
+#[test]
+fn the_pods_stop_by_sigterm_alone() {
+    assert!(!files::pods_have_hooks());
+}
+
 #[test]
 fn the_program_knows_every_option_and_variable_of_the_files() {
     let sandbox = Sandbox::new();
@@ -71,7 +77,7 @@ fn the_program_knows_every_option_and_variable_of_the_files() {
         files::health_check(),
         files::beside_pod("readinessProbe"),
         files::beside_pod("livenessProbe"),
-        files::beside_pod("preStop"),
+        files::beside_pod("startupProbe"),
     ];
     let mut help = String::new();
     for command in &commands {

@@ -1,20 +1,24 @@
-//! Containers behind one name, as Docker runs the compose file: each one that is started has a new name, a new address and no files.
+//! Containers behind one name, as Docker runs the compose file: each one that is started has a new name and a new address, and no
+//! files but those of the volume.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Platform;
-use super::files::Container;
+use super::files::{self, Container};
 use super::machine::{COOKIE, Machines, give, write, write_names};
 
 /// How many containers are started in a test, at most.
-const STARTS_MAX: usize = 12;
+const STARTS_MAX: usize = 13;
 
 pub(super) struct Containers {
     machines: Machines,
     started: AtomicUsize,
     container: Container,
+    /// Whether all containers have the same volume.
+    share_a_volume: bool,
 }
 
 impl Containers {
@@ -28,7 +32,29 @@ impl Containers {
             })?,
             started: AtomicUsize::new(0),
             container: Container::composed(),
+            share_a_volume: true,
         })
+    }
+
+    /// The same in a swarm that starts each container on another machine, and so with an empty volume.
+    pub(super) fn on_new_machines(self) -> Self {
+        Self {
+            share_a_volume: false,
+            ..self
+        }
+    }
+
+    /// Gives the container with that root its volume, and creates the volume if it is new.
+    fn mount_volume(&self, root: &Path) {
+        let volume = match self.share_a_volume {
+            true => self.machines.sandbox.path("volume"),
+            false => root.with_extension("volume"),
+        };
+        let (place, owner) = files::composed_volume();
+        if fs::create_dir(&volume).is_ok() {
+            give(&volume, owner, owner, 0o755);
+        }
+        write(root, "volume", &format!("{}\n{place}\n", volume.display()));
     }
 }
 
@@ -43,6 +69,7 @@ impl Platform for Containers {
         let user = self.container.user;
         give(&root.join("run/secrets/cookie"), user, user, 0o400);
         give(&root.join("home/nonroot"), user, user, 0o700);
+        self.mount_volume(&root);
         self.machines
             .start(&name, number, &root, &self.container.first_process());
     }

@@ -90,11 +90,26 @@ pub(super) fn health_check() -> Vec<String> {
     words(&json(command))
 }
 
-/// The same for what Kubernetes runs beside the node of a pod: a probe, or a step of its life.
-pub(super) fn beside_pod(what: &str) -> Vec<String> {
-    let pod = pod();
-    let lifecycle = pod["lifecycle"].get(what);
-    words(&lifecycle.unwrap_or(&pod[what])["exec"]["command"])
+/// The same for a probe that Kubernetes runs beside the node of a pod.
+pub(super) fn beside_pod(probe: &str) -> Vec<String> {
+    words(&pod()[probe]["exec"]["command"])
+}
+
+/// Whether Kubernetes runs something in a pod before it sends SIGTERM.
+pub(super) fn pods_have_hooks() -> bool {
+    pod().get("lifecycle").is_some()
+}
+
+/// Where the containers of the compose file have their volume, and its owner. Docker takes the owner from the image.
+pub(super) fn composed_volume() -> (String, u32) {
+    let compose = &documents(COMPOSE)[0];
+    let mount = word(&compose["services"]["game"]["volumes"][0]);
+    let (name, place) = mount.split_once(':').expect("a name and a place");
+    assert!(compose["volumes"].get(name).is_some(), "a named volume");
+    let copy = IMAGE.lines().find(|line| line.ends_with(place));
+    let owner = copy.and_then(|line| line.split_once("--chown=")?.1.split_once(':'));
+    let owner = owner.map_or(0, |(user, _)| user.parse().expect("a number"));
+    (place.to_owned(), owner)
 }
 
 /// Every variable of the program that one of the files names.

@@ -16,6 +16,12 @@ for link in bin sbin lib lib64; do ln -sfn "usr/$link" "$link"; done
 mount --rbind /dev dev
 mount --bind "$logs" var/log
 mount -t tmpfs tmp tmp
+# A volume that several machines share: the file has its folder, and its place in the machine.
+if [ -f volume ]; then
+    { read -r volume && read -r place; } <volume
+    mkdir -p "./$place"
+    mount --bind "$volume" "./$place"
+fi
 mount -t proc proc proc
 # Settings of the kernel belong to all machines.
 mount --bind proc/sys proc/sys

@@ -16,6 +16,7 @@ mod pods;
 mod systemd;
 
 use std::process::{Command, Stdio};
+use std::thread;
 
 use self::clients::Clients;
 use crate::support::skipped::skipped;
@@ -47,7 +48,7 @@ fn live_through(platform: &dyn Platform) {
         for node in platform.names() {
             platform.stop(&node);
             platform.start();
-            all_serve(platform);
+            all_are_safe(platform);
             clients.get_on();
         }
 
@@ -67,15 +68,123 @@ fn live_through(platform: &dyn Platform) {
     });
 }
 
+/// Stops the three nodes in each way, and starts them again. No acknowledged reward is lost, and none counts twice.
+fn stop_whole_and_start_again(platform: &dyn Platform) {
+    let start = |clients: &Clients<'_>| {
+        (0..3).for_each(|_| platform.start());
+        all_are_safe(platform);
+        clients.get_on();
+    };
+    Clients::run(platform, |clients| {
+        thread::scope(|scope| {
+            for node in platform.names() {
+                scope.spawn(move || platform.stop(&node));
+            }
+        });
+        start(clients);
+
+        // Kubernetes may stop pods in this way, and an operator his machines.
+        for node in platform.names().iter().rev() {
+            platform.stop(node);
+        }
+        start(clients);
+    });
+}
+
+/// Cuts the power of the three nodes, and starts them again. A reward that was on their disks is still there.
+fn lose_whole_and_start_again(platform: &dyn Platform) {
+    let first = &platform.names()[0];
+    assert_eq!(answer(platform, first, "reward_player saver 7"), "7\n");
+    // A restart changes the view, and all that is older than the view is on disk when the cluster is safe.
+    platform.stop(first);
+    platform.start();
+    all_are_safe(platform);
+    platform.names().iter().for_each(|node| platform.lose(node));
+    (0..3).for_each(|_| platform.start());
+    all_serve(platform);
+    for node in platform.names() {
+        assert_eq!(answer(platform, &node, "points saver"), "7\n");
+    }
+}
+
 /// Waits until the health checks of all nodes pass.
 fn all_serve(platform: &dyn Platform) {
+    all_pass(platform, &files::health_check());
+}
+
+/// Waits until each node says that the next one may be stopped.
+fn all_are_safe(platform: &dyn Platform) {
+    all_pass(platform, &files::beside_pod("startupProbe"));
+}
+
+fn all_pass(platform: &dyn Platform, check: &[String]) {
+    let arguments: Vec<&str> = check[1..].iter().map(String::as_str).collect();
     for node in platform.names() {
-        wait_until(&format!("{node} serves"), || {
-            let mut status = platform.beside(&node, &["status"]).expect("it runs");
-            status.stdout(Stdio::null()).stderr(Stdio::null());
-            status.status().expect("it starts").success()
+        wait_until(&format!("{node} passes {check:?}"), || {
+            let mut check = platform.beside(&node, &arguments).expect("it runs");
+            check.stdout(Stdio::null()).stderr(Stdio::null());
+            check.status().expect("it starts").success()
         });
     }
+}
+
+/// What a shell in that node prints for a command.
+fn answer(platform: &dyn Platform, node: &str, line: &str) -> String {
+    let command = platform.beside(node, &["--remsh", "app", "--eval", line]);
+    let answer = command.expect("it runs").output().expect("it starts");
+    String::from_utf8_lossy(&[answer.stdout, answer.stderr].concat()).into_owned()
+}
+
+/// Starts three nodes, and stops them whole in each way.
+fn survive_each_stop_of_all(platform: &dyn Platform) {
+    (0..3).for_each(|_| platform.start());
+    all_serve(platform);
+    stop_whole_and_start_again(platform);
+    lose_whole_and_start_again(platform);
+}
+
+#[test]
+fn machines_with_systemd_have_their_players_after_a_stop_of_all() {
+    match systemd::Systemd::new("") {
+        Ok(machines) => survive_each_stop_of_all(&machines),
+        Err(reason) => skipped("machines with systemd, which need root", &reason),
+    }
+}
+
+#[test]
+fn containers_have_their_players_after_a_stop_of_all() {
+    match containers::Containers::new() {
+        Ok(containers) => survive_each_stop_of_all(&containers),
+        Err(reason) => skipped("containers, which need root", &reason),
+    }
+}
+
+#[test]
+fn pods_have_their_players_after_a_stop_of_all() {
+    match pods::Pods::new() {
+        Ok(pods) => survive_each_stop_of_all(&pods),
+        Err(reason) => skipped("pods, which need root", &reason),
+    }
+}
+
+/// The update that the compose file shows leaves five folders in the volume, and the members have not the first three.
+#[test]
+fn after_an_update_without_a_pause_containers_find_the_folders_of_the_members() {
+    let containers = match containers::Containers::new() {
+        Ok(containers) => containers,
+        Err(reason) => return skipped("containers, which need root", &reason),
+    };
+    (0..3).for_each(|_| containers.start());
+    all_serve(&containers);
+    let old = containers.names();
+    (0..2).for_each(|_| containers.start());
+    for node in old {
+        all_are_safe(&containers);
+        containers.stop(&node);
+    }
+    containers.start();
+    all_are_safe(&containers);
+    stop_whole_and_start_again(&containers);
 }
 
 #[test]
@@ -113,11 +222,25 @@ fn containers_behind_one_name_go_through_a_year_without_a_loss() {
     }
 }
 
-/// Nobody can know that they are gone for good: their successors have other names.
 #[test]
-fn when_most_containers_vanish_at_once_the_others_show_the_command_that_helps() {
+fn when_most_containers_vanish_at_once_their_successors_go_on_from_their_folders() {
     let containers = match containers::Containers::new() {
         Ok(containers) => containers,
+        Err(reason) => return skipped("containers, which need root", &reason),
+    };
+    (0..3).for_each(|_| containers.start());
+    all_are_safe(&containers);
+    let names = containers.names();
+    names[1..].iter().for_each(|node| containers.lose(node));
+    (0..2).for_each(|_| containers.start());
+    all_serve(&containers);
+}
+
+/// Nobody can know that they are gone for good: their successors have other names, and other folders.
+#[test]
+fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_that_helps() {
+    let containers = match containers::Containers::new() {
+        Ok(containers) => containers.on_new_machines(),
         Err(reason) => return skipped("containers, which need root", &reason),
     };
     (0..3).for_each(|_| containers.start());
@@ -125,11 +248,7 @@ fn when_most_containers_vanish_at_once_the_others_show_the_command_that_helps() 
     let names = containers.names();
     names[1..].iter().for_each(|node| containers.lose(node));
     (0..2).for_each(|_| containers.start());
-    let answer = |line: &str| {
-        let command = containers.beside(&names[0], &["--remsh", "app", "--eval", line]);
-        let answer = command.expect("it runs").output().expect("it starts");
-        String::from_utf8_lossy(&[answer.stdout, answer.stderr].concat()).into_owned()
-    };
+    let answer = |line: &str| answer(&containers, &names[0], line);
     let command = wait_for("a command is shown", || {
         let refused = answer("points player1");
         let (_, rest) = refused.split_once("or type '")?;
@@ -148,7 +267,7 @@ fn pods_go_through_a_year_without_a_loss() {
     }
 }
 
-/// Two of three pods are lost at once. They come back, and those that `kubectl scale` has removed before do not.
+/// Two of three pods are lost at once. They come back, and those that were removed before, as the file says, do not.
 #[test]
 fn pods_that_were_scaled_down_are_not_waited_for() {
     let pods = match pods::Pods::new() {
@@ -159,7 +278,9 @@ fn pods_that_were_scaled_down_are_not_waited_for() {
     all_serve(&pods);
     for node in ["app-4", "app-3"] {
         pods.stop(node);
-        all_serve(&pods);
+        let forget = format!("forget app@{node}.game");
+        assert_eq!(answer(&pods, "app-0", &forget), "ok\n");
+        all_are_safe(&pods);
     }
     ["app-1", "app-2"].iter().for_each(|node| pods.lose(node));
     (0..2).for_each(|_| pods.start());
@@ -177,6 +298,6 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     assert!(!pods.run_as_told("app-0", "readinessProbe"));
     (0..2).for_each(|_| pods.start());
     wait_until("it is ready", || {
-        pods.run_as_told("app-0", "readinessProbe")
+        pods.run_as_told("app-0", "startupProbe") && pods.run_as_told("app-0", "readinessProbe")
     });
 }

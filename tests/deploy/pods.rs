@@ -9,7 +9,7 @@ use super::machine::{COOKIE, Machines, give, write, write_names};
 use super::{Platform, files};
 
 /// How many pods are started in a test, at most.
-const STARTS_MAX: usize = 12;
+const STARTS_MAX: usize = 13;
 
 pub(super) struct Pods {
     machines: Machines,
@@ -28,7 +28,7 @@ impl Pods {
         })
     }
 
-    /// Runs what the file has for that occasion. Returns whether it succeeds.
+    /// Runs that probe of the file. Returns whether it succeeds.
     pub(super) fn run_as_told(&self, node: &str, what: &str) -> bool {
         let command = files::beside_pod(what);
         let arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
@@ -62,8 +62,6 @@ impl Platform for Pods {
     }
 
     fn stop(&self, node: &str) {
-        // This ends with the node, which is process 1: so its status tells nothing.
-        self.run_as_told(node, "preStop");
         self.machines.terminate(node);
     }
 
