@@ -5,11 +5,13 @@ mod folders;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use tempfile::{TempDir, tempdir};
 
 use super::file::{FRAME_LEN, HEAD_LEN};
+use super::place::private_file;
 use super::{Batch, Contents, Entry, Error, Limit, Place, Store};
 use crate::protocol::disks::Note;
 use crate::protocol::engine::Records as _;
@@ -89,8 +91,12 @@ fn bytes_of(file: &Path) -> Vec<u8> {
     fs::read(file).expect("a file")
 }
 
-fn replace(file: &Path, bytes: impl AsRef<[u8]>) {
-    fs::write(file, bytes).expect("the file is written");
+/// Gives a file these bytes. It does not empty the file first: some file systems would then write it to the disk, thousands of times.
+fn replace(path: &Path, bytes: impl AsRef<[u8]>) {
+    let bytes = bytes.as_ref();
+    let mut file = private_file().open(path).expect("a file");
+    file.write_all(bytes).expect("the file is written");
+    file.set_len(bytes.len() as u64).expect("the file is cut");
 }
 
 fn read(store: &mut Store) -> Result<(Contents, Records), Error> {

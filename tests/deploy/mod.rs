@@ -83,7 +83,7 @@ fn stop_whole_and_start_again(platform: &dyn Platform) {
         });
         start(clients);
 
-        // Kubernetes may stop pods in this way, and an operator his machines.
+        // Kubernetes may stop pods in this way, and operators their machines.
         for node in platform.names().iter().rev() {
             platform.stop(node);
         }

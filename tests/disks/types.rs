@@ -1,7 +1,7 @@
 //! Server types that stay off the disk, and types that a later release does not register.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
@@ -27,7 +27,7 @@ impl Release {
     async fn three(
         &self,
         builder: fn(NodeBuilder, bool) -> NodeBuilder,
-    ) -> Res<(Cluster, std::path::PathBuf)> {
+    ) -> Res<(Cluster, PathBuf)> {
         let is_next = Arc::clone(&self.0);
         three_with_data(move |config| builder(with_disk(config), is_next.load(SeqCst))).await
     }
