@@ -169,6 +169,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
         idle_ms: 0,
         shared: plan.shared,
         threads: Some(plan.threads),
+        has_disk: false,
     };
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
     fleet.make(players, 1)?;

@@ -8,18 +8,19 @@
 //! 6. [Changes](changes): a new answer after each change
 //! 7. [Places](places): frontends and backends, and who is where
 //! 8. [Large states](large_states)
-//! 9. [Databases](databases): what must survive the loss of all nodes
-//! 10. [Export and import](export): all servers as lines of JSON
-//! 11. [Upgrades](upgrades): the next release, node by node
-//! 12. [Testing](testing): without a cluster, and with losses, splits and retries
-//! 13. [Web servers](web): health, status codes, live lists, a stop in time
-//! 14. [Tracing](self::tracing): follow one request across the nodes
-//! 15. [Running](running): several machines
-//! 16. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 17. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
-//! 18. [Design](design): a system in nine steps
-//! 19. [Programs](programs): a to-do server, a shop, a chat
-//! 20. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 9. [Disks](disks): what survives a stop of all nodes
+//! 10. [Databases](databases): state that other programs need, too
+//! 11. [Export and import](export): all servers as lines of JSON
+//! 12. [Upgrades](upgrades): the next release, node by node
+//! 13. [Testing](testing): without a cluster, and with losses, splits and retries
+//! 14. [Web servers](web): health, status codes, live lists, a stop in time
+//! 15. [Tracing](self::tracing): follow one request across the nodes
+//! 16. [Running](running): several machines
+//! 17. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 18. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 19. [Design](design): a system in nine steps
+//! 20. [Programs](programs): a to-do server, a shop, a chat
+//! 21. [Actors of ractor](ractor) beside the servers, across the nodes
 //!
 //! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
 //! [speed], [how it is checked](checks), [the source](source).
@@ -51,6 +52,7 @@ pages! {
     changes,
     places,
     large_states,
+    disks,
     databases,
     export,
     upgrades,

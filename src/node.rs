@@ -483,7 +483,7 @@ impl Node {
             if let Some(patience) = platform.patience {
                 machine = machine.with_patience(Millis(crate::clock::ms_of(patience)));
             }
-            node.begin(machine, runners, places, claim).await
+            Box::pin(node.begin(machine, runners, places, claim)).await
         };
         if let Err(error) = begun.await {
             // The node is alone, and has nothing to hand over.

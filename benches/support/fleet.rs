@@ -27,6 +27,8 @@ pub(crate) struct Mode {
     pub(crate) shared: bool,
     /// How many threads each node has; as many as there are processors if not given.
     pub(crate) threads: Option<usize>,
+    /// Whether the nodes write what they hold to disk.
+    pub(crate) has_disk: bool,
 }
 
 /// The nodes, all in one cluster.
@@ -65,14 +67,18 @@ pub(crate) struct Change {
 }
 
 impl Fleet {
-    pub(crate) fn start(dir: PathBuf, nodes: usize, mode: Mode) -> Res<Self> {
-        let mut fleet = Self {
+    pub(crate) fn empty(dir: PathBuf, mode: Mode) -> Self {
+        Self {
             dir,
             nodes: Vec::new(),
             mode,
             started: 0,
             is_loaded: false,
-        };
+        }
+    }
+
+    pub(crate) fn start(dir: PathBuf, nodes: usize, mode: Mode) -> Res<Self> {
+        let mut fleet = Self::empty(dir, mode);
         fleet.add()?;
         for _ in 1..nodes {
             fleet.add()?;
@@ -90,8 +96,9 @@ impl Fleet {
             idle_ms,
             shared,
             threads,
+            has_disk,
         } = self.mode;
-        let role = format!("node {name} {idle_ms} {shared}");
+        let role = format!("node {name} {idle_ms} {shared} {has_disk}");
         let process = Process::start(node(&role, &self.dir, threads)?)?;
         self.nodes.push(Running {
             name,
@@ -256,6 +263,11 @@ impl Fleet {
             .iter()
             .map(|node| node.process.resident())
             .collect()
+    }
+
+    /// The processor time that all nodes have taken so far.
+    pub(crate) fn cpu_us(&self) -> Res<u64> {
+        self.nodes.iter().map(|node| node.process.cpu_us()).sum()
     }
 
     /// Nodes that have clients: all but those that joined later.

@@ -39,13 +39,15 @@ type Views = Arc<Mutex<Vec<(u64, usize, bool)>>>;
 /// Plays the role of a node.
 pub(crate) async fn play(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
-        ["node", name, idle_ms, shared] => run(name, idle_ms.parse()?, shared.parse()?).await,
+        ["node", name, idle_ms, shared, has_disk] => {
+            run(name, idle_ms.parse()?, shared.parse()?, has_disk.parse()?).await
+        }
         _ => Err(format!("no such role: {role}").into()),
     }
 }
 
 /// Runs the node of that name until its input ends. If `shared`, its players share actors.
-async fn run(name: &str, idle_ms: u64, shared: bool) -> Res<()> {
+async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool) -> Res<()> {
     let this = std::env::current_exe()?.into_os_string();
     let config = Config {
         call_timeout: Duration::from_secs(60),
@@ -56,6 +58,7 @@ async fn run(name: &str, idle_ms: u64, shared: bool) -> Res<()> {
         ..Config::new(name)
     };
     let builder = Node::builder(config);
+    let builder = if has_disk { builder.disk() } else { builder };
     let builder = if shared {
         builder.register_shared(Player {})
     } else {

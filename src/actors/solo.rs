@@ -120,6 +120,7 @@ impl SoloActor {
                     epoch: last.after_stop(rand::random(), &shared.me()),
                     disks: vec![shared.me()],
                     memories: Vec::new(),
+                    holders: Vec::new(),
                     behind: Vec::new(),
                     missing: Vec::new(),
                     is_lossy: false,

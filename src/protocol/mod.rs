@@ -74,7 +74,7 @@
 //! - **Copies left** (`members/copies.rs`). Nothing is lost if the backups cover all members that have vanished since the last
 //!   barrier.
 //! - **Possible loss** (`members/loss.rs`). If something may be lost, the members say so. If the terms want it, they answer nobody
-//!   until an operator accepts the loss.
+//!   until an operator accepts the loss. If all have folders, and the terms want that or no majority is left, they wait for the folders.
 //! - **Forget** (`members/forget.rs`). An operator's word makes a node dead, unless the node is still heard.
 //! - **Leave** (`members/leave.rs`). A leaver whose barrier is complete says farewell, so that the others do not wait for its
 //!   lease.
@@ -164,6 +164,24 @@
 //! - **Ringing** (`part/ringer.rs`). The call of a timer is a cast, or a suspect if a lost node may have died with it.
 //! - **Watchers** (`part/watchers.rs`). A node that has asked for the version of a server is told once of its next change.
 //!   Meanwhile the server does not go to rest.
+//!
+//! # Disks
+//!
+//! A node may write what it holds into a *folder*, behind its memory. [`disks::Disks`] has the rules of one folder; the membership
+//! drives it.
+//!
+//! - **Changes** (`engine/slots/changes.rs`). A part marks what changes, and copies the latest version of it into the next cut.
+//! - **Cuts** (`disks/cuts.rs`). A node writes a *cut* twice a second, and ends it with a *note* on its place in the cluster. A newcomer
+//!   empties its folder. A disk that takes nothing for ten seconds is given up.
+//! - **Rounds** (`disks/rounds.rs`). A member asks in its pings, and each other one answers when a cut that began later is on disk.
+//! - **Settling** (`disks/settling.rs`). A disk keeps a record that has moved away until the other disks have it. A blank is dropped
+//!   only when no folder that counts has an older copy.
+//! - **Rewrite** (`disks/rewrite.rs`). Old files go when all records were written once more, and all that the disk had to keep may go.
+//! - **Sure answers** (`disks/sure.rs`). An answer is on disk when a round that began after it is answered.
+//! - **Stop of all** (`disks/stop.rs`). Members that are all told to stop hand nothing over, and write their last cuts.
+//! - **Roll** (`disks/roll.rs`). The notes of the folders say whose records count, who is missing, and whether something may be lost.
+//! - **Restore** (`members/restore.rs`). After a stop of all, and in the place of a possible loss, a view *waits* for the folders. The
+//!   next one goes on from all of them at once, in an epoch beyond any that a client can have seen.
 //!
 //! # Frames
 //!

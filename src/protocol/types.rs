@@ -338,11 +338,11 @@ impl Epoch {
     /// The epoch of a view that goes on from disks, in which the node `by` has begun its life.
     ///
     /// Later epochs may have been used than these folders know: they may be copies, or the power went again before all disks had
-    /// written the last start. So the epoch is also no less than the microseconds of the wall clock, which the incarnation tells. That
-    /// clock is ahead of a jump again after two seconds.
+    /// written the last start. So the epoch is also no less than the wall clock, which the incarnation tells, in tenths of a
+    /// millisecond. That clock is ahead of a jump again within four minutes, and below the limit of epochs for four hundred years.
     #[must_use]
     pub fn after_stop(self, dice: u64, by: &NodeId) -> Self {
-        self.after_loss(dice).max(Self(by.incarnation))
+        self.after_loss(dice).max(Self(by.incarnation / 100))
     }
 
     /// Whether a loss lies between the view of the epoch `before` and that of this one.

@@ -49,6 +49,8 @@ pub struct Restored {
     pub disks: Vec<NodeId>,
     /// The members that have not stopped, and whose memories count.
     pub memories: Vec<NodeId>,
+    /// The members that bring all their copies of the base. The others have only what has reached them since.
+    pub holders: Vec<NodeId>,
     /// The members whose folders have less than they should have.
     pub behind: Vec<NodeId>,
     /// The former members that do not bring what they had.

@@ -116,7 +116,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
 }
 
 #[tokio::test]
-async fn at_the_limit_answers_go_on_and_the_node_says_so_until_there_is_room_again() -> Res {
+async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_heal_it() -> Res {
     let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
     let cluster = Cluster::start(2, builder).await?;
     let node = cluster.node(0);
@@ -135,6 +135,12 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_until_there_is_room_aga
     assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));
 
     assert!(server::<Shelf>(&node, "large").delete().await?);
+    for restarted in 0..2 {
+        cluster.kill(restarted).await;
+        cluster.restart(restarted).await?;
+        cluster.ready().await?;
+    }
+    let node = cluster.node(0);
     node.wait_safe(PATIENCE).await?;
     flush(&node).await?;
     cut_power_and_start(&cluster).await?;

@@ -41,7 +41,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
         _ => OnPossibleLoss::Continue,
     };
     let mut run = Run {
-        harms_folders: seed % 3 != 0,
+        harms_folders: !seed.is_multiple_of(3),
         swaps_folders: seed % 3 == 2,
         clients: (0..KEYS).map(Client::new).collect(),
         unwritten: Vec::new(),

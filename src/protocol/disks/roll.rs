@@ -106,6 +106,12 @@ impl<'a> Roll<'a> {
         self.lives(|folder| self.has_memory(folder))
     }
 
+    /// The lives that bring all their copies of the base.
+    pub fn holders(&self) -> Vec<NodeId> {
+        let whole = Vec::from_iter(self.seats.iter().filter(|seat| self.is_whole(seat)));
+        self.lives(|folder| whole.iter().any(|seat| seat.folder == Some(folder.id)))
+    }
+
     /// The lives whose folders have less than they should have.
     pub fn behind(&self) -> Vec<NodeId> {
         let missing = self.missing();
@@ -119,7 +125,10 @@ impl<'a> Roll<'a> {
 
     /// The members that do not bring all that they had, the last life of each.
     pub fn missing(&self) -> Vec<&Seat> {
-        let missing = self.seats.iter().filter(|seat| !self.is_brought(seat));
+        let missing = self
+            .seats
+            .iter()
+            .filter(|it| !self.is_brought(it) && !self.had_nothing(it));
         let by_holder: BTreeMap<_, _> = missing.map(|seat| (holder(seat), seat)).collect();
         by_holder.into_values().collect()
     }
@@ -130,14 +139,11 @@ impl<'a> Roll<'a> {
         if missing.is_empty() {
             return false;
         }
-        // A folder that was emptied after the base has only what has reached it since.
-        let is_whole = |seat: &Seat| {
-            self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
-        };
         // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
-        let (brought, members) = self.count_members(|seat| self.is_brought(seat));
+        let (brought, members) =
+            self.count_members(|it| self.is_brought(it) || self.had_nothing(it));
         let may_have_gone_on = 2 * brought <= members && members - brought > 1;
-        !self.seats.iter().any(is_whole) || may_have_gone_on || !self.stands(&missing)
+        self.holders().is_empty() || may_have_gone_on || !self.stands(&missing)
     }
 
     /// The folders to wait for.
@@ -184,6 +190,19 @@ impl<'a> Roll<'a> {
         })
     }
 
+    /// A folder that was emptied after the base has only what has reached it since.
+    fn is_whole(&self, seat: &Seat) -> bool {
+        self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
+    }
+
+    /// Whether that member had just joined with a new folder, which is there and has never had a record.
+    fn had_nothing(&self, seat: &Seat) -> bool {
+        seat.changes == 0
+            && self
+                .folders_of(seat)
+                .any(|it| it.note().changes == 0 && !it.has_memory)
+    }
+
     fn is_behind(&self, folder: &Folder, seat: &Seat) -> bool {
         folder.note().changes < seat.changes && !self.planted.has(Defect::OldCopyUnseen)
     }
@@ -208,9 +227,8 @@ impl<'a> Roll<'a> {
         let machines = || {
             let gone: Option<Vec<Site>> = missing.iter().map(|seat| seat.site).collect();
             // Only the members of the base have had copies of everything.
-            let of_base = self.seats.iter().filter(|seat| {
-                !self.is_brought(seat)
-                    || self.folders_of(seat).any(|it| it.note().begun <= self.base)
+            let of_base = self.seats.iter().filter(|it| {
+                missing.iter().any(|gone| holder(gone) == holder(it)) || self.is_whole(it)
             });
             let all: Option<Vec<Site>> = of_base.map(|seat| seat.site).collect();
             Some(site::stands(self.backups, &gone?, &all?))

@@ -1,1 +1,257 @@
-//! Scenes of the disks of several nodes.
+//! The rules of the disks on three nodes whose pings arrive at once. `tests/model_disks` searches all orders.
+
+use super::*;
+use crate::protocol::types::{ClusterId, FolderId, Member};
+
+const CLUSTER: ClusterId = ClusterId(7);
+
+fn id(node: usize) -> NodeId {
+    NodeId::new(["a@h", "b@h", "c@h"][node], 1)
+}
+
+fn view(epoch: u64, nodes: &[usize]) -> View {
+    let member = |node: &usize| Member {
+        folder: Some(FolderId(*node as u64)),
+        ..Member::new(id(*node), "h:1")
+    };
+    View {
+        epoch: Epoch(epoch),
+        members: nodes.iter().map(member).collect(),
+        ..View::alone(CLUSTER, member(&0))
+    }
+}
+
+struct Three {
+    now: Millis,
+    view: View,
+    nodes: Vec<Disks>,
+    /// The cut that each disk has been ordered to write.
+    cuts: [Option<Box<Cut>>; 3],
+    /// The nodes whose disks take nothing.
+    hanging: Vec<usize>,
+    /// The other effects of each node.
+    effects: [Vec<Effect>; 3],
+}
+
+impl Three {
+    /// All three are members, and all copies are in place.
+    fn new() -> Self {
+        let folder = |node| Folder::new(FolderId(node), Found::default());
+        let mut three = Self {
+            now: Millis(0),
+            view: view(1, &[0]),
+            nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(folder(it)), Planted::NONE))),
+            cuts: Default::default(),
+            hanging: Vec::new(),
+            effects: Default::default(),
+        };
+        three.install(view(2, &[0, 1, 2]));
+        three.pass(Millis(3_000));
+        three.effects = Default::default();
+        three
+    }
+
+    fn members(&self) -> Vec<usize> {
+        Vec::from_iter((0..3).filter(|node| self.view.contains(&id(*node))))
+    }
+
+    fn install(&mut self, view: View) {
+        self.view = view;
+        for node in self.members() {
+            self.nodes[node].install(self.now, &id(node), &self.view, &mut self.effects[node]);
+            self.nodes[node].on_synced();
+        }
+    }
+
+    fn pass(&mut self, time: Millis) {
+        let end = self.now + time;
+        while self.now < end {
+            self.now = self.now + Millis(100);
+            self.members().into_iter().for_each(|node| self.step(node));
+        }
+    }
+
+    fn step(&mut self, node: usize) {
+        if let Some(cut) = self.cuts[node].take_if(|_| !self.hanging.contains(&node)) {
+            let written = Box::new(cut.written(true, false));
+            self.nodes[node].handle(self.now, Input::Written(written));
+        }
+        let mut out = Vec::new();
+        self.nodes[node].drive(self.now, &self.view, &mut out);
+        for effect in out {
+            match effect {
+                Effect::Cut(cut) => assert_eq!(self.cuts[node].replace(cut), None, "one at a time"),
+                other => self.effects[node].push(other),
+            }
+        }
+        for to in self.members().into_iter().filter(|to| *to != node) {
+            let progress = self.nodes[node].progress_for(self.now, &id(to));
+            self.nodes[to].hear(self.now, &id(node), progress.expect("a folder"));
+        }
+    }
+
+    fn give(&mut self, node: usize, input: Input) {
+        self.nodes[node].handle(self.now, input);
+    }
+
+    /// The folder of that node, as its next process finds it.
+    fn folder(&self, node: usize) -> Folder {
+        let folder = self.nodes[node].folder().expect("a folder");
+        Folder::new(folder.id, folder.found.clone())
+    }
+}
+
+/// What the roll of these folders says: for whom to wait, whether something may be lost, and whose records count.
+fn roll(folders: &[Folder]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
+    let lives = Vec::from_iter(folders.iter().map(|it| id(it.id.0 as usize)));
+    let roll = Roll::of(CLUSTER, lives.iter().zip(folders).collect(), Planted::NONE);
+    let awaited = roll.awaited().into_iter();
+    let awaited = awaited.map(|(seat, why)| (seat.life.clone(), why));
+    (awaited.collect(), roll.is_lossy(), roll.disks())
+}
+
+#[test]
+fn a_disk_that_works_is_less_than_a_second_behind() {
+    let mut three = Three::new();
+    for _ in 0..30 {
+        three.pass(Millis(100));
+        let standings = three.nodes[0].standings(three.now, &id(0), three.view.epoch);
+        assert_eq!(standings.len(), 3);
+        for Standing {
+            behind, has_all, ..
+        } in standings
+        {
+            assert!(
+                has_all && behind.is_some_and(|it| it < Millis(1_000)),
+                "{behind:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_sure_answer_waits_for_the_slowest_disk() {
+    let mut three = Three::new();
+    three.hanging = vec![2];
+    three.give(0, Input::Sure { since: Epoch(2) });
+    three.pass(Millis(5_000));
+    assert_eq!(three.effects[0], []);
+    three.hanging.clear();
+    three.pass(Millis(500));
+    assert_eq!(three.effects[0], [Effect::Sure(true)]);
+}
+
+#[test]
+fn a_sure_answer_is_unknown_when_a_disk_is_given_up() {
+    let mut three = Three::new();
+    three.hanging = vec![2];
+    three.give(0, Input::Sure { since: Epoch(2) });
+    three.pass(GIVEN_UP_AFTER + Millis(1_000));
+    assert_eq!(three.effects[0], [Effect::Sure(false)]);
+}
+
+#[test]
+fn blanks_wait_for_all_disks_but_not_for_one_that_is_given_up() {
+    let purged_after = |hanging: &[usize], time| {
+        let mut three = Three::new();
+        three.hanging = hanging.to_vec();
+        three.install(view(3, &[0, 1, 2]));
+        three.pass(time);
+        three.effects[0].contains(&Effect::Purged(Epoch(3)))
+    };
+    assert!(purged_after(&[], Millis(3_000)));
+    assert!(!purged_after(&[2], Millis(9_000)));
+    assert!(purged_after(&[2], Millis(14_000)));
+    assert!(
+        !purged_after(&[1, 2], Millis(60_000)),
+        "more than the backups"
+    );
+}
+
+#[test]
+fn members_stop_together_if_all_are_told_within_a_second() {
+    let ending_of_first = |pause| {
+        let mut three = Three::new();
+        three.give(0, Input::Stopping);
+        three.pass(pause);
+        three.give(1, Input::Stopping);
+        three.give(2, Input::Stopping);
+        three.pass(Millis(300));
+        three.effects[0].first().cloned()
+    };
+    assert_eq!(
+        ending_of_first(Millis(500)),
+        Some(Effect::End(Ending::Together))
+    );
+    assert_eq!(
+        ending_of_first(Millis(1_500)),
+        Some(Effect::End(Ending::HandsOver))
+    );
+}
+
+#[test]
+fn an_order_to_stop_reaches_all_members() {
+    let mut three = Three::new();
+    three.give(1, Input::StopAll);
+    three.pass(Millis(300));
+    for effects in &three.effects {
+        assert_eq!(*effects, [Effect::End(Ending::Ordered)]);
+    }
+}
+
+#[test]
+fn one_missing_folder_is_waited_for_and_two_may_lose_something() {
+    let three = Three::new();
+    let [a, b, c] = [0, 1, 2].map(|node| three.folder(node));
+    let not_there = |node| (id(node), Absence::NotThere);
+    let all = [a, b, c];
+    assert_eq!(roll(&all), (vec![], false, vec![id(0), id(1), id(2)]));
+    assert_eq!(
+        roll(&all[..2]),
+        (vec![not_there(2)], false, vec![id(0), id(1)])
+    );
+    assert_eq!(
+        roll(&all[..1]),
+        (vec![not_there(1), not_there(2)], true, vec![id(0)])
+    );
+}
+
+#[test]
+fn an_old_copy_is_not_the_folder_that_the_others_wait_for() {
+    let mut three = Three::new();
+    let copy = three.folder(2);
+    three.pass(Millis(3_000));
+    let (awaited, is_lossy, _) = roll(&[three.folder(0), three.folder(1), copy]);
+    assert_eq!(
+        (awaited, is_lossy),
+        (vec![(id(2), Absence::OldCopy)], false)
+    );
+}
+
+#[test]
+fn the_folder_of_a_former_member_counts_until_the_others_have_its_copies_on_disk() {
+    let mut three = Three::new();
+    three.install(view(3, &[0, 1]));
+    let all = |three: &Three| roll(&[0, 1, 2].map(|node| three.folder(node)));
+    assert_eq!(all(&three).2, [id(0), id(1), id(2)]);
+    three.pass(Millis(3_000));
+    assert_eq!(all(&three), (vec![], false, vec![id(0), id(1)]));
+}
+
+#[test]
+fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
+    let sets_aside = |next: View| {
+        let mut disks = Disks::new(Some(Three::new().folder(2)), Planted::NONE);
+        let mut out = Vec::new();
+        disks.install(Millis(0), &id(2), &next, &mut out);
+        match out[..] {
+            [Effect::Clear { sets_aside, .. }] => sets_aside,
+            _ => panic!("{out:?}"),
+        }
+    };
+    let next = || view(4, &[0, 1, 2]);
+    assert!(!sets_aside(next()));
+    assert!(sets_aside(next().after_loss()));
+    let cluster = ClusterId(8);
+    assert!(sets_aside(View { cluster, ..next() }));
+}

@@ -40,8 +40,7 @@ impl Copies {
 
     /// That view goes on from the folders. Some servers have fewer copies if members are missing. A loss has been told once.
     pub(super) fn restore(&mut self, view: &View, restored: &Restored) {
-        let brings = |id: &NodeId| restored.disks.contains(id) || restored.memories.contains(id);
-        let holders = view.ids().filter(|id| brings(id));
+        let holders = view.ids().filter(|id| restored.holders.contains(id));
         // By which rule the copies were placed, this node does not know.
         self.holders = holders.map(|id| (id.clone(), None)).collect();
         self.vanished = restored

@@ -192,6 +192,7 @@ impl Restore {
             epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
             disks: roll.disks(),
             memories: roll.memories(),
+            holders: roll.holders(),
             behind: roll.behind(),
             missing: missing.collect(),
             is_lossy,

@@ -71,9 +71,15 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
             "tells of a loss in epoch {after}; expected one that has begun"
         ));
     }
-    let lists = restored
-        .into_iter()
-        .flat_map(|it| [&it.disks, &it.memories, &it.behind, &it.missing]);
+    let lists = restored.into_iter().flat_map(|it| {
+        [
+            &it.disks,
+            &it.memories,
+            &it.holders,
+            &it.behind,
+            &it.missing,
+        ]
+    });
     let types = view.members.iter().map(|member| member.off_disk.len());
     if let Some(count) = lists
         .map(Vec::len)

@@ -5,6 +5,7 @@ use super::recorded::{check, check_growing, check_whole};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, Piece};
+use crate::protocol::disks::{Folder, Found, Note, Progress};
 use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
@@ -12,8 +13,10 @@ use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
 use crate::protocol::ring::{Ids, RING_LEN, Ring};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
-use crate::protocol::types::{Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId};
-use crate::protocol::view::View;
+use crate::protocol::types::{
+    FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
+};
+use crate::protocol::view::{Restored, View};
 
 fn id(name: &str) -> NodeId {
     NodeId::new(name, 1_700_000_000_000)
@@ -51,6 +54,56 @@ fn view() -> View {
         members,
         leaving: vec![id("b@h")],
         ..View::alone(ClusterId(u64::MAX), member("a@h"))
+    }
+}
+
+/// A view whose member has a folder, and that has gone on from the folders once.
+fn restored_view() -> View {
+    let member = Member {
+        folder: Some(FolderId(u64::MAX)),
+        off_disk: vec![Kind::of("room")],
+        ..somewhere("a@h")
+    };
+    View::alone(ClusterId(1), member).with_restored(Restored {
+        epoch: Epoch(1 << 44),
+        disks: vec![id("a@h")],
+        memories: vec![id("b@h")],
+        holders: vec![id("a@h")],
+        behind: vec![id("c@h")],
+        missing: vec![id("d@h")],
+        is_lossy: true,
+    })
+}
+
+fn folder() -> Folder {
+    let mut note = Note::default().emptied_in(&restored_view());
+    (note.base, note.horizon, note.changes) = (Epoch(3), Epoch(2), 70_000);
+    let found = Found {
+        note,
+        generation: Epoch(5),
+        has_records: true,
+    };
+    Folder {
+        is_read: Some(true),
+        ..Folder::new(FolderId(u64::MAX), found)
+    }
+}
+
+fn progress() -> Progress {
+    Progress {
+        serial: 1,
+        behind: Millis(400),
+        changes: 70_000,
+        noted: Epoch(5),
+        base: Epoch(4),
+        purged: Epoch(3),
+        horizon: Epoch(2),
+        is_given_up: true,
+        asks: 9,
+        hurries: 8,
+        answers: 7,
+        is_stopping: false,
+        stops_all: true,
     }
 }
 
@@ -352,6 +405,10 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     if let members::Msg::Greeting(greeting) = &mut lists {
         greeting.listed = Some(vec![NodeName::new("e@h")]);
     }
+    let mut shows = greeting(Role::Looks, None);
+    if let members::Msg::Greeting(greeting) = &mut shows {
+        (greeting.folder, greeting.unawaited) = (Some(Box::new(folder())), vec![id("b@h")]);
+    }
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
     let pong = members::Pong { epoch, sent };
@@ -365,6 +422,17 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 pong: Some(pong),
                 can_wait: true,
                 disk: None,
+            },
+        ),
+        (
+            "Ping: disk",
+            members::Msg::Ping {
+                epoch,
+                sent,
+                unheard: Vec::new(),
+                pong: None,
+                can_wait: false,
+                disk: Some(Box::new(progress())),
             },
         ),
         ("Pong", members::Msg::Pong(pong)),
@@ -407,11 +475,19 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 asked: Epoch(0),
             },
         ),
+        (
+            "ViewIs: folders",
+            members::Msg::ViewIs {
+                view: restored_view().waiting(),
+                asked: Epoch(0),
+            },
+        ),
         ("ViewWanted", members::Msg::ViewWanted { epoch }),
         ("Greeting: looks", greeting(Role::Looks, None)),
         ("Greeting: follows", greeting(Role::Follows(node), None)),
         ("Greeting: member", greeting(Role::Member, Some(view()))),
         ("Greeting: lists", lists),
+        ("Greeting: folder", shows),
         (
             "Join",
             members::Msg::Join {

@@ -140,7 +140,8 @@ impl Changes {
             self.held
                 .push_back((number, std::mem::take(&mut self.dropped)));
         }
-        while let Some((_, mut keys)) = self.held.pop_front_if(|(cut, _)| *cut <= released) {
+        let count = self.held.partition_point(|(cut, _)| *cut <= released);
+        for (_, mut keys) in self.held.drain(..count) {
             self.dropped_bytes -= keys.len() * size_of::<Key>();
             cut.released.append(&mut keys);
         }
@@ -193,8 +194,8 @@ impl Changes {
 
     fn copy_last_words(&mut self, to: &mut impl Records) {
         for _ in 0..AT_ONCE {
-            let Some((key, gen_, ver, data)) = self.last_words.pop_front_if(|_| !to.is_full())
-            else {
+            let next = (!to.is_full()).then(|| self.last_words.pop_front());
+            let Some((key, gen_, ver, data)) = next.flatten() else {
                 return;
             };
             self.dropped_bytes -= size_of::<Key>() + data.len();

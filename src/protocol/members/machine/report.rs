@@ -45,13 +45,12 @@ impl Members {
             Status::Leaving
         } else if self.refuses_loss() || leader_refuses() || self.restore.refuses(self.folders()) {
             Status::Refusing
-        } else if self.facts.view.waits() {
-            Status::Joining
-        } else if looks
-            && (self.facts.role != Role::Looks
-                || self.everybody().to_ask().next().is_some()
-                || self.everybody().too_few() > 0
-                || !self.waits().is_empty())
+        } else if self.facts.view.waits()
+            || looks
+                && (self.facts.role != Role::Looks
+                    || self.everybody().to_ask().next().is_some()
+                    || self.everybody().too_few() > 0
+                    || !self.waits().is_empty())
         {
             Status::Joining
         } else if alone {
