@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
+use statekeeper::protocol::disks::{self, Folder, Found, Note, Progress};
 use statekeeper::protocol::members::{
     Effect, Greeting, Input, Members, Msg, Pong, Refusal, Role, Timings,
 };
-use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId};
-use statekeeper::protocol::view::View;
+use statekeeper::protocol::types::{ClusterId, Epoch, FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::view::{Restored, View};
 
 use super::mutate::{broken, number};
 use crate::support::dice::Dice;
@@ -24,6 +25,8 @@ pub(crate) struct World {
     nodes: Vec<Members>,
     net: Vec<(NodeId, NodeId, Msg)>,
     heard: Vec<(NodeId, Msg)>,
+    /// What the disks will tell their nodes.
+    from_disks: Vec<(usize, disks::Input)>,
     /// How many messages were refused as no node's.
     pub(crate) refused: u64,
 }
@@ -45,13 +48,17 @@ impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let node = |n: usize| {
             let cluster = ClusterId(n as u64 + 1);
-            Members::new(
+            let node = Members::new(
                 member(n, 1),
                 cluster,
                 Timings::default(),
                 1,
                 seed + n as u64,
-            )
+            );
+            match seed % 2 {
+                0 => node,
+                _ => node.with_folder(Folder::new(FolderId(n as u64), Found::default())),
+            }
         };
         let mut world = Self {
             dice: Dice::new(seed),
@@ -59,6 +66,7 @@ impl World {
             nodes: (0..3).map(node).collect(),
             net: Vec::new(),
             heard: Vec::new(),
+            from_disks: Vec::new(),
             refused: 0,
         };
         world.link(false);
@@ -91,6 +99,9 @@ impl World {
         self.now += 50;
         for n in 0..3 {
             self.step(n, Input::Tick);
+        }
+        for (n, input) in std::mem::take(&mut self.from_disks) {
+            self.step(n, Input::Disk(input));
         }
         for (from, to, msg) in std::mem::take(&mut self.net) {
             self.deliver(from, &to, msg);
@@ -150,6 +161,18 @@ impl World {
                     if let Some(peer) = nodes.find(|me| me.addr == addr).cloned() {
                         self.step(n, Input::Answered { called, peer });
                     }
+                }
+                Effect::Disk(disks::Effect::Cut(cut)) if self.dice.percent(99) => {
+                    let written = Box::new(cut.written(false, false));
+                    self.from_disks.push((n, disks::Input::Written(written)));
+                }
+                Effect::Disk(disks::Effect::Cut(_)) => {
+                    self.from_disks.push((n, disks::Input::NotWritten))
+                }
+                Effect::Disk(disks::Effect::Read) => {
+                    let found = self.dice.percent(90).then(Found::default);
+                    self.from_disks
+                        .push((n, disks::Input::Read(found.map(Box::new))));
                 }
                 Effect::Refused { .. } => self.refused += 1,
                 Effect::Install(_)
@@ -238,7 +261,58 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
     if dice.percent(50) {
         view.members.sort();
     }
-    view
+    match dice.between(0, 8) {
+        0 => view.waiting(),
+        1 => view.clone().with_restored(Restored {
+            epoch: view.epoch,
+            disks: ids.to_vec(),
+            memories: ids.to_vec(),
+            holders: Vec::new(),
+            behind: ids.to_vec(),
+            missing: ids.to_vec(),
+            is_lossy: dice.percent(50),
+        }),
+        _ => view,
+    }
+}
+
+/// A folder that may be that of a member, with a note that no node writes.
+fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
+    let mut note = Note::default().emptied_in(&some_view(dice, view, ids));
+    let mut epoch = || Epoch(number(dice, view.epoch.0));
+    (note.base, note.horizon, note.purged, note.begun) = (epoch(), epoch(), epoch(), epoch());
+    let generation = epoch();
+    (note.changes, note.backups) = (number(dice, 1), number(dice, 1));
+    let found = Found {
+        note,
+        generation,
+        has_records: dice.percent(50),
+    };
+    Folder {
+        has_memory: dice.percent(50),
+        is_read: dice.percent(70).then(|| dice.percent(50)),
+        ..Folder::new(FolderId(dice.between(0, 5)), found)
+    }
+}
+
+/// Anything that can be said of a disk, but for the order to stop: any member may give that, and it would end the run.
+fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
+    let mut near = |near: u64| number(dice, near);
+    Progress {
+        serial: near(1_000),
+        behind: Millis(near(400)),
+        changes: near(1),
+        noted: Epoch(near(epoch.0)),
+        base: Epoch(near(epoch.0)),
+        purged: Epoch(near(epoch.0)),
+        horizon: Epoch(near(epoch.0)),
+        asks: near(1),
+        hurries: near(1),
+        answers: near(1),
+        is_given_up: dice.percent(30),
+        is_stopping: dice.percent(30),
+        stops_all: false,
+    }
 }
 
 /// What somebody could say of itself who knows far too many nodes, or the wrong ones.
@@ -259,7 +333,9 @@ fn greeting(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Greeting {
         wants: ids.iter().map(|id| id.name.clone()).collect(),
         refuses: dice.percent(50).then_some(view.epoch),
         listed: Some(ids.iter().map(|id| id.name.clone()).collect()),
-        folder: None,
+        folder: dice
+            .percent(50)
+            .then(|| Box::new(some_folder(dice, view, ids))),
         unawaited: ids.to_vec(),
     }
 }
@@ -287,7 +363,9 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
             unheard: many(dice),
             pong: dice.percent(50).then(|| some_pong(dice, epoch)),
             can_wait: dice.percent(50),
-            disk: None,
+            disk: dice
+                .percent(50)
+                .then(|| Box::new(some_progress(dice, epoch))),
         },
         1 => Msg::Pong(some_pong(dice, epoch)),
         2..6 => {
