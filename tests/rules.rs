@@ -9,6 +9,7 @@ mod support {
 mod hostile;
 mod model;
 mod model_data;
+mod model_disks;
 mod model_ids;
 mod model_lease;
 mod model_part;

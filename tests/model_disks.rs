@@ -1,0 +1,248 @@
+//! The disks, model-checked: what was on them comes back, what was deleted does not, versions grow, and the nodes can always come to
+//! serve again.
+//!
+//! There are three nodes, and one server, x, with one backup. x lives on the first two members of a view. It changes once, or is
+//! deleted. Each disk is behind for as long as the search likes.
+//!
+//! | shipped | abstract |
+//! | --- | --- |
+//! | `Disks` on each node, with its cuts, rounds, settling and sure answers | the memory, the store and the writer: `node.rs` |
+//! | `Note`, `Cut::written` | the agreement, the barrier, admission and blanks: one step each in `views.rs` |
+//! | `Roll` | `Losses::judge` and `Restore::next_view`, written again in `views.rs` |
+//! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
+//!
+//! A cut is written whole, or not at all. An operator forgets only nodes whose machines or folders are gone.
+//!
+//! The model has no second backup, no fourth node, no sites, no nodes without folders, no rewrites and no planned stops. Two views of
+//! three nodes cannot both serve, so it says nothing about two clusters. One of two members cannot know whether the other has gone on
+//! with a newcomer; no search has enough mishaps for that scene.
+
+mod node;
+mod print;
+mod promise;
+mod search;
+mod views;
+mod world;
+
+use statekeeper::protocol::defect::Planted;
+
+use crate::support::depth::at_depth;
+use search::{Order, search};
+use world::Step;
+
+/// How many states of a search `TEST_DEPTH=quick` looks at.
+const FIRST: usize = 1_000;
+
+/// What one search is about. In each, all nodes may lose power.
+#[derive(Clone, Copy)]
+struct Config {
+    /// How many mishaps there are at most, those of the opening included.
+    mishaps: u8,
+    /// The search begins after these steps.
+    opening: &'static [Step],
+    /// The cluster begins without a. When a joins, x moves from c to a.
+    a_joins: bool,
+    changes: bool,
+    /// The change deletes x.
+    deletes: bool,
+    /// The client of the change wants a sure answer.
+    is_sure: bool,
+    kills: bool,
+    /// A member that runs may be voted out.
+    cuts_off: bool,
+    /// Folders may be lost, and one machine may go for good.
+    loses: bool,
+    /// Disks may be full, and are given up.
+    fills: bool,
+    /// The folder of a may be replaced by an old copy.
+    has_copies: bool,
+    /// A disk that is behind may write other servers before x.
+    has_others: bool,
+    /// The nodes may go on without one member if they have enough.
+    has_patience: bool,
+    /// A later jump of the epoch goes further than an earlier one, as it does when the clock decides.
+    has_clock: bool,
+    /// The nodes refuse to go on after a possible loss.
+    refuses: bool,
+    planted: Planted,
+}
+
+const STILL: Config = Config {
+    mishaps: 2,
+    opening: &[],
+    a_joins: false,
+    changes: false,
+    deletes: false,
+    is_sure: false,
+    kills: false,
+    cuts_off: false,
+    loses: false,
+    fills: false,
+    has_copies: false,
+    has_others: false,
+    has_patience: false,
+    has_clock: false,
+    refuses: true,
+    planted: Planted::NONE,
+};
+
+const CHANGE: Config = Config {
+    changes: true,
+    ..STILL
+};
+const KILLS: Config = Config {
+    kills: true,
+    ..CHANGE
+};
+const CONTINUE: Config = Config {
+    refuses: false,
+    ..KILLS
+};
+const DELETION: Config = Config {
+    deletes: true,
+    ..KILLS
+};
+const MOVE: Config = Config {
+    a_joins: true,
+    ..CHANGE
+};
+const MOVE_AND_DELETION: Config = Config {
+    deletes: true,
+    ..MOVE
+};
+const MOVE_AND_LOSS: Config = Config {
+    loses: true,
+    has_patience: true,
+    ..MOVE
+};
+const MOVE_AND_FULL_DISK: Config = Config {
+    fills: true,
+    ..MOVE
+};
+const LOSSES: Config = Config {
+    mishaps: 3,
+    loses: true,
+    ..CHANGE
+};
+const OLD_COPY: Config = Config {
+    has_copies: true,
+    ..LOSSES
+};
+const SURE: Config = Config {
+    is_sure: true,
+    loses: true,
+    ..CHANGE
+};
+
+/// Looks at so many states at most, and finds no promise broken. Returns how many states there are, if these were all.
+fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usize> {
+    let outcome = search(config, order, states_max);
+    if let Some(found) = outcome.failure {
+        let shortest = search(config, Order::BreadthFirst, 100_000).failure;
+        let (wrong, scene) = shortest.unwrap_or(found);
+        panic!("{wrong:?}:\n{scene}");
+    }
+    outcome.is_complete.then_some(outcome.states)
+}
+
+/// Explores every state from `TEST_DEPTH=merge` on: there are exactly so many, and none of them is wrong.
+fn check(config: Config, states: usize) {
+    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
+    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
+        assert_eq!(found, states);
+    }
+}
+
+/// Explores every state at `TEST_DEPTH=nightly`: there are at least so many, and none of them is wrong.
+fn check_at_night(config: Config, states_min: usize) {
+    let states_max = at_depth(FIRST, 5 * FIRST, usize::MAX);
+    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
+        assert!(found >= states_min, "only {found} states");
+    }
+}
+
+#[test]
+fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
+    check(
+        Config {
+            cuts_off: true,
+            ..KILLS
+        },
+        24_336,
+    );
+}
+
+#[test]
+fn survivors_that_are_no_majority_wait_for_the_folders_whatever_the_terms_say() {
+    check(CONTINUE, 22_771);
+}
+
+#[test]
+fn nothing_is_lost_in_three_kills_or_power_cuts() {
+    check_at_night(
+        Config {
+            mishaps: 3,
+            kills: true,
+            ..STILL
+        },
+        120_000,
+    );
+}
+
+#[test]
+fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
+    check(DELETION, 126_113);
+}
+
+#[test]
+fn a_server_that_has_moved_stays_deleted() {
+    check(MOVE_AND_DELETION, 122_202);
+}
+
+#[test]
+fn a_server_that_moves_stands_the_loss_of_a_folder() {
+    check(MOVE_AND_LOSS, 122_377);
+}
+
+#[test]
+fn a_server_that_moves_stands_a_full_disk() {
+    check(MOVE_AND_FULL_DISK, 43_870);
+}
+
+#[test]
+fn a_server_that_has_moved_stays_deleted_though_disks_are_full() {
+    check_at_night(
+        Config {
+            mishaps: 3,
+            fills: true,
+            has_clock: true,
+            ..MOVE_AND_DELETION
+        },
+        2_500_000,
+    );
+}
+
+#[test]
+fn what_goes_with_lost_folders_is_told() {
+    check_at_night(
+        Config {
+            has_patience: true,
+            ..LOSSES
+        },
+        400_000,
+    );
+}
+
+#[test]
+fn what_goes_with_an_old_copy_of_a_folder_is_told() {
+    check_at_night(OLD_COPY, 100_000);
+}
+
+#[test]
+fn a_sure_answer_stands_the_loss_of_a_folder() {
+    check(SURE, 1_310);
+}
+
+#[cfg(debug_assertions)]
+mod defects;
+mod scenes;

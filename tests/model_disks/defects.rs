@@ -1,0 +1,144 @@
+//! Plants defects in the rules of the disks. The model must find each of them.
+
+use statekeeper::protocol::defect::Defect;
+
+use super::promise::Wrong;
+use super::world::Mishap::{Kill, PowerCut};
+use super::world::Step::{
+    Barrier, Change, CopyFolder, Join, Mishap, Renew, VoteOutTheDead, Write, WriteAll,
+};
+use super::*;
+
+/// At `TEST_DEPTH=quick` the scene need not be among the first states.
+fn assert_caught(defect: Defect, config: Config, expected: Wrong) {
+    let planted = Config {
+        planted: defect.into(),
+        ..config
+    };
+    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
+    let outcome = search(&planted, Order::BreadthFirst, states_max);
+    match outcome.failure {
+        Some((wrong, scene)) => assert_eq!(wrong, expected, "\n{scene}"),
+        None => assert!(!outcome.is_complete, "{defect:?} breaks nothing"),
+    }
+}
+
+#[test]
+fn a_cluster_that_goes_on_from_the_first_folders_loses_what_the_others_have() {
+    assert_caught(Defect::FirstFoldersGoOn, CONTINUE, Wrong::LostNeedlessly);
+}
+
+#[test]
+fn survivors_that_do_not_wait_lose_what_the_folders_have() {
+    assert_caught(Defect::SurvivorsGoOn, CONTINUE, Wrong::LostNeedlessly);
+}
+
+#[test]
+fn a_member_that_nobody_waits_for_may_have_the_only_disk_with_a_change() {
+    assert_caught(
+        Defect::LatestUnawaited,
+        MOVE_AND_FULL_DISK,
+        Wrong::LostNeedlessly,
+    );
+}
+
+#[test]
+fn a_loss_that_is_counted_from_the_latest_view_is_not_told() {
+    let config = Config {
+        changes: false,
+        kills: true,
+        opening: &[Mishap(Kill(0)), VoteOutTheDead],
+        ..LOSSES
+    };
+    assert_caught(Defect::LossFromLatest, config, Wrong::LostInSilence);
+}
+
+#[test]
+fn a_stale_folder_that_counts_brings_a_deleted_server_back() {
+    let opening = &[
+        Change(0),
+        Mishap(Kill(0)),
+        VoteOutTheDead,
+        Barrier,
+        WriteAll,
+        Renew,
+        Barrier,
+    ];
+    assert_caught(
+        Defect::StaleFolderCounts,
+        Config {
+            opening,
+            ..DELETION
+        },
+        Wrong::CameBack,
+    );
+}
+
+#[test]
+fn a_newcomer_that_keeps_its_records_brings_a_deleted_server_back() {
+    let opening = &[
+        Change(0),
+        Mishap(Kill(0)),
+        VoteOutTheDead,
+        Barrier,
+        WriteAll,
+        Join(0),
+        Barrier,
+    ];
+    assert_caught(
+        Defect::JoinerKeeps,
+        Config {
+            opening,
+            ..DELETION
+        },
+        Wrong::CameBack,
+    );
+}
+
+#[test]
+fn a_blank_that_goes_before_the_disks_are_purged_lets_its_server_come_back() {
+    let opening = &[Join(0), Write(0), Barrier, Change(0), Renew, Barrier];
+    let config = Config {
+        mishaps: 1,
+        opening,
+        ..MOVE_AND_DELETION
+    };
+    assert_caught(Defect::BlankBeforeDisks, config, Wrong::CameBack);
+}
+
+#[test]
+fn an_old_copy_that_counts_as_the_folder_brings_an_old_state_back() {
+    let config = Config {
+        opening: &[CopyFolder, Change(0), WriteAll, Mishap(PowerCut)],
+        ..OLD_COPY
+    };
+    assert_caught(Defect::OldCopyUnseen, config, Wrong::CameBack);
+}
+
+#[test]
+fn a_disk_that_removes_at_once_loses_a_server_that_moves() {
+    let config = Config {
+        changes: false,
+        ..MOVE_AND_LOSS
+    };
+    assert_caught(Defect::RemovedAtOnce, config, Wrong::LostInSilence);
+}
+
+#[test]
+fn a_base_without_a_round_loses_a_server_that_moves() {
+    let config = Config {
+        changes: false,
+        ..MOVE_AND_LOSS
+    };
+    assert_caught(Defect::BaseWithoutRound, config, Wrong::LostInSilence);
+}
+
+#[test]
+fn a_sure_answer_that_waits_for_one_disk_is_lost_with_one_folder() {
+    assert_caught(Defect::SureOnOne, SURE, Wrong::CameBack);
+}
+
+#[test]
+fn answers_before_the_disks_know_of_the_jump_let_a_version_repeat() {
+    assert_caught(Defect::AnswersFirst, CHANGE, Wrong::VersionRepeats);
+}

@@ -1,0 +1,305 @@
+//! One node: the shipped [`Disks`], and a memory and a disk that have room for one server.
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::disks::{
+    Cut, Disks, Effect, Folder, Found, GIVEN_UP_AFTER, Input, Note, Progress,
+};
+use statekeeper::protocol::types::{FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::view::View;
+
+/// A node, by its place in the alphabet.
+pub(super) type Place = usize;
+
+pub(super) const NODES: usize = 3;
+
+pub(super) const NAMES: [&str; NODES] = ["a", "b", "c"];
+
+/// After this time a regular cut is due.
+const DUE: Millis = Millis(1_000);
+
+/// A copy of x. The greater one has the later version.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Version {
+    Old = 1,
+    /// x after its change. If the change deletes x, this is the blank.
+    New = 2,
+}
+
+/// What outlasts a process.
+#[derive(Clone, Debug)]
+pub(super) struct Disk {
+    pub(super) id: FolderId,
+    pub(super) note: Note,
+    pub(super) x: Option<Version>,
+}
+
+/// How far the disk is with a record that the memory has dropped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Removal {
+    None,
+    /// No cut has begun since the drop.
+    Dropped,
+    /// The record was dropped before the cut of that number.
+    Held(u64),
+}
+
+/// A node that runs.
+#[derive(Clone, Debug)]
+pub(super) struct Process {
+    pub(super) me: Member,
+    pub(super) disks: Disks,
+    /// Each node has a clock of its own, which moves only when its disk is written or given up.
+    now: Millis,
+    pub(super) x: Option<Version>,
+    /// The version that the next cut writes. It stays if the memory drops x.
+    pub(super) unwritten: Option<Version>,
+    pub(super) removal: Removal,
+    /// What the node has read for a view that waits.
+    pub(super) stock: Option<Version>,
+    /// The note of an [`Effect::Clear`] that the disk has not carried out yet.
+    pub(super) to_clear: Option<Box<Note>>,
+    pub(super) is_full: bool,
+    /// Whether [`Effect::Purged`] has come in the installed view.
+    pub(super) is_purged: bool,
+    /// What each node has told this one last in the installed view.
+    pub(super) heard: [Progress; NODES],
+    /// This node's latest round in that view.
+    pub(super) asks: u64,
+    /// The cut after which this node began its last round.
+    pub(super) asked_after: u64,
+    /// While a sure answer waits: whether a cut was written since.
+    pub(super) sure: Option<bool>,
+    /// Whether [`Effect::Sure`] has just said that the answer is on disk.
+    pub(super) is_sure: bool,
+}
+
+impl Disk {
+    /// An empty folder. Its id tells whose it is.
+    pub(super) fn empty(place: Place, lost_before: u64) -> Self {
+        Self {
+            id: FolderId(place as u64 + NODES as u64 * lost_before),
+            note: Note::default(),
+            x: None,
+        }
+    }
+
+    fn found(&self) -> Found {
+        Found {
+            note: self.note.clone(),
+            has_records: self.x.is_some(),
+            ..Found::default()
+        }
+    }
+}
+
+pub(super) fn place_of(folder: Option<FolderId>) -> Place {
+    folder.expect("each node has a folder").0 as usize % NODES
+}
+
+impl Process {
+    pub(super) fn start(disk: &Disk, incarnation: u64, planted: Planted) -> Self {
+        let id = NodeId::new(NAMES[place_of(Some(disk.id))], incarnation);
+        Self {
+            me: Member {
+                folder: Some(disk.id),
+                ..Member::new(id, "")
+            },
+            disks: Disks::new(Some(Folder::new(disk.id, disk.found())), planted),
+            now: Millis(0),
+            x: None,
+            unwritten: None,
+            removal: Removal::None,
+            stock: None,
+            to_clear: None,
+            is_full: false,
+            is_purged: false,
+            heard: Default::default(),
+            asks: 0,
+            asked_after: 0,
+            sure: None,
+            is_sure: false,
+        }
+    }
+
+    pub(super) fn folder(&self) -> &Folder {
+        self.disks.folder().expect("each node has a folder")
+    }
+
+    pub(super) fn install(&mut self, disk: &mut Disk, view: &View) {
+        (self.is_purged, self.heard, self.asks, self.asked_after) = Default::default();
+        let mut effects = Vec::new();
+        self.disks
+            .install(self.now, &self.me.id, view, &mut effects);
+        effects.into_iter().for_each(|it| self.carry_out(disk, it));
+    }
+
+    pub(super) fn on_synced(&mut self) {
+        self.disks.on_synced();
+    }
+
+    pub(super) fn wait_for_disks(&mut self, view: &View) {
+        let since = view.epoch;
+        self.disks.handle(self.now, Input::Sure { since });
+        self.sure = Some(false);
+    }
+
+    /// Puts a copy into the memory, or drops the one that is there.
+    pub(super) fn keep(&mut self, x: Option<Version>) {
+        match x {
+            _ if x == self.x => {}
+            Some(_) => (self.unwritten, self.removal) = (x, Removal::None),
+            None => self.removal = Removal::Dropped,
+        }
+        self.x = x;
+    }
+
+    pub(super) fn progress_for(&mut self, to: &NodeId) -> Progress {
+        let progress = self.disks.progress_for(self.now, to);
+        let progress = progress.expect("each node has a folder");
+        self.asks = progress.asks;
+        progress
+    }
+
+    pub(super) fn hear(&mut self, from: &Member, progress: Progress) {
+        self.heard[place_of(from.folder)] = progress;
+        self.disks.hear(self.now, &from.id, progress);
+    }
+
+    /// Lets the rules act, and returns whether they have news for other members. A cut that they order fails, and only
+    /// [`Self::write`] makes up for it. So the disk is behind for as long as the search likes.
+    pub(super) fn drive(&mut self, disk: &mut Disk, view: &View) -> bool {
+        let mut effects = Vec::new();
+        let untold = self.disks.drive(self.now, view, &mut effects);
+        effects.into_iter().for_each(|it| self.carry_out(disk, it));
+        !untold.is_empty()
+    }
+
+    /// Empties the folder if that is ordered, or else writes one cut. `has_others`: whether the cut has records of other servers.
+    pub(super) fn write(&mut self, disk: &mut Disk, view: &View, has_others: bool) {
+        self.is_full = false;
+        if self.to_clear.is_some() {
+            return self.clear(disk);
+        }
+        self.now = self.now + DUE;
+        let Some(cut) = cut_of(&mut self.disks, self.now, view) else {
+            return;
+        };
+        let has_records = self.copy(disk, &cut) || has_others;
+        let written = cut.written(has_records, self.removal != Removal::None);
+        disk.note = written.note.clone();
+        let asks = self.latest_round();
+        self.disks
+            .handle(self.now, Input::Written(Box::new(written)));
+        if self.latest_round() > asks {
+            self.asked_after = cut.number;
+        }
+        self.sure = self.sure.map(|_| true);
+    }
+
+    /// Lets cuts fail until the disk is given up.
+    pub(super) fn fill(&mut self, disk: &mut Disk, view: &View) {
+        self.is_full = true;
+        for time in [DUE, GIVEN_UP_AFTER] {
+            self.now = self.now + time;
+            self.drive(disk, view);
+        }
+    }
+
+    /// Reads the folder for a view that waits. The cut that is still to come before that fails.
+    pub(super) fn finish_reading(&mut self, disk: &mut Disk, view: &View) {
+        while self.folder().is_read.is_none() {
+            self.now = self.now + DUE;
+            self.drive(disk, view);
+        }
+    }
+
+    /// See [`Disks::have_all`].
+    pub(super) fn have_all(&self, view: &View) -> Option<bool> {
+        self.disks.have_all(self.now, view)
+    }
+
+    /// Whether the next cut removes x from the disk.
+    pub(super) fn is_released(&self, view: &View) -> bool {
+        let next = || cut_of(&mut self.disks.clone(), self.now + DUE, view);
+        match self.removal {
+            Removal::None => false,
+            Removal::Dropped => next().is_some_and(|cut| cut.number <= cut.released),
+            Removal::Held(number) => next().is_some_and(|cut| number <= cut.released),
+        }
+    }
+
+    /// Whether the disk has all that this node would write.
+    pub(super) fn has_caught_up(&self, disk: &Disk) -> bool {
+        self.unwritten.is_none()
+            && self.removal == Removal::None
+            && *self.folder().note() == disk.note
+    }
+
+    fn latest_round(&mut self) -> u64 {
+        let me = self.me.id.clone();
+        self.progress_for(&me).asks
+    }
+
+    /// Does what `engine/slots/changes.rs` does for one slot. Returns whether the cut has records.
+    fn copy(&mut self, disk: &mut Disk, cut: &Cut) -> bool {
+        let unwritten = self.unwritten.take();
+        disk.x = unwritten.or(disk.x);
+        if self.removal == Removal::Dropped {
+            self.removal = Removal::Held(cut.number);
+        }
+        let removes = matches!(self.removal, Removal::Held(number) if number <= cut.released);
+        if removes {
+            (disk.x, self.removal) = (None, Removal::None);
+        }
+        removes || unwritten.is_some()
+    }
+
+    fn carry_out(&mut self, disk: &mut Disk, effect: Effect) {
+        match effect {
+            Effect::Read => self.read(disk),
+            Effect::Restore {
+                has_disk,
+                has_memory,
+                ..
+            } => self.restore(has_disk, has_memory),
+            Effect::Clear { note, .. } => self.to_clear = Some(note),
+            Effect::Cut(_) => self.disks.handle(self.now, Input::NotWritten),
+            Effect::Purged(_) => self.is_purged = true,
+            Effect::Sure(is_sure) => (self.sure, self.is_sure) = (None, is_sure),
+            Effect::End(_) => unreachable!("nobody tells a node to stop"),
+        }
+    }
+
+    fn read(&mut self, disk: &mut Disk) {
+        if !self.is_full {
+            self.clear(disk);
+        }
+        let found = self.to_clear.is_none().then(|| Box::new(disk.found()));
+        self.stock = disk.x.filter(|_| found.is_some());
+        self.disks.handle(self.now, Input::Read(found));
+    }
+
+    /// Does what `engine/slots/stock.rs` does for one slot.
+    fn restore(&mut self, has_disk: bool, has_memory: bool) {
+        let memory = self.x.filter(|_| has_memory);
+        self.x = self.stock.take().filter(|_| has_disk);
+        (self.unwritten, self.removal) = (None, Removal::None);
+        self.keep(self.x.max(memory));
+    }
+
+    fn clear(&mut self, disk: &mut Disk) {
+        if let Some(note) = self.to_clear.take() {
+            (disk.note, disk.x) = (*note, None);
+        }
+    }
+}
+
+/// The cut that the rules order at that time. They have done all else before.
+fn cut_of(disks: &mut Disks, now: Millis, view: &View) -> Option<Box<Cut>> {
+    let mut effects = Vec::new();
+    disks.drive(now, view, &mut effects);
+    effects.into_iter().find_map(|effect| match effect {
+        Effect::Cut(cut) => Some(cut),
+        _ => None,
+    })
+}

@@ -1,0 +1,122 @@
+//! What clients have seen of x, and what they may see next.
+
+use statekeeper::protocol::types::Epoch;
+
+use super::node::Version;
+
+/// A promise that is broken.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Wrong {
+    /// A state came back that was superseded or deleted, and no loss was told.
+    CameBack,
+    /// A state is missing that was on the disks, and no loss was told.
+    LostInSilence,
+    /// A state is missing, although all folders are there.
+    LostNeedlessly,
+    /// The next change would get a version that is not above those that clients have seen.
+    VersionRepeats,
+    /// The nodes that are left cannot come to serve any more, although nothing else fails.
+    Stuck,
+}
+
+/// What a client finds. None: there is no x, and it was not deleted.
+pub(super) type Seen = Option<Version>;
+
+/// A set of [`Seen`], one bit each.
+type Choice = u8;
+
+fn only(seen: Seen) -> Choice {
+    1 << seen.map_or(0, |version| version as u8)
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Promise {
+    /// What clients have seen last.
+    pub(super) last: Seen,
+    /// What the cluster may bring back from its folders without telling of a loss.
+    may_return: Choice,
+    /// What it may bring back if all folders are there.
+    may_return_from_all: Choice,
+    /// The epoch in which x has changed, or 0.
+    pub(super) changed_in: Epoch,
+    /// Whether the cluster has gone on from its folders since clients saw x.
+    pub(super) is_restored: bool,
+    /// Whether it has told of a possible loss since then.
+    pub(super) is_told: bool,
+    /// Whether a folder was lost or replaced, or the cluster has ceased to wait for one.
+    pub(super) lacks_folder: bool,
+}
+
+impl Promise {
+    pub(super) fn new() -> Self {
+        let last = Some(Version::Old);
+        Self {
+            last,
+            may_return: only(last),
+            may_return_from_all: only(last),
+            changed_in: Epoch(0),
+            is_restored: false,
+            is_told: false,
+            lacks_folder: false,
+        }
+    }
+
+    pub(super) fn has_changed(&self) -> bool {
+        self.changed_in > Epoch(0)
+    }
+
+    pub(super) fn change(&mut self, epoch: Epoch) {
+        self.changed_in = epoch;
+        self.accept(Some(Version::New));
+    }
+
+    /// Judges what clients find in a view that serves.
+    pub(super) fn see(&mut self, seen: Seen, epoch: Epoch) -> Result<(), Wrong> {
+        let is_in =
+            |choice: Choice| seen == self.last || self.is_restored && choice & only(seen) != 0;
+        if epoch < self.changed_in {
+            return Err(Wrong::VersionRepeats);
+        }
+        if !self.is_told && !is_in(self.may_return) {
+            return Err(match seen {
+                Some(_) => Wrong::CameBack,
+                None => Wrong::LostInSilence,
+            });
+        }
+        if !self.lacks_folder && !is_in(self.may_return_from_all) {
+            return Err(Wrong::LostNeedlessly);
+        }
+        (self.is_restored, self.is_told) = (false, false);
+        self.accept(seen);
+        Ok(())
+    }
+
+    /// From now on the last state has to stand the loss of folders.
+    pub(super) fn secure(&mut self) {
+        self.may_return = only(self.last);
+        self.secure_with_all_folders();
+    }
+
+    /// From now on the last state has to come back if all folders do.
+    pub(super) fn secure_with_all_folders(&mut self) {
+        self.may_return_from_all = only(self.last);
+    }
+
+    /// All of this but its epoch, as small numbers.
+    pub(super) fn words(&self) -> [u8; 6] {
+        [
+            only(self.last),
+            self.may_return,
+            self.may_return_from_all * u8::from(!self.lacks_folder),
+            self.is_restored.into(),
+            self.is_told.into(),
+            self.lacks_folder.into(),
+        ]
+    }
+
+    fn accept(&mut self, seen: Seen) {
+        self.last = seen;
+        self.may_return |= only(seen);
+        self.may_return_from_all |= only(seen);
+    }
+}

@@ -1,0 +1,163 @@
+//! Searches on from moments that are too deep for a search from the start.
+
+use super::world::Mishap::{FillDisk, Kill, LoseFolder, PowerCut};
+use super::world::Step::{
+    Barrier, Change, Join, Mishap, Renew, Restore, VoteOutTheDead, Write, WriteAll,
+};
+use super::world::{ALL, Places, bit};
+use super::*;
+
+const B_AND_C: Places = ALL & !bit(0);
+
+/// Looks at the states that are nearest to the opening.
+fn check_scene(config: Config) {
+    let states_max = at_depth(FIRST / 2, 15 * FIRST, 200 * FIRST);
+    assert_holds(&config, Order::BreadthFirst, states_max);
+}
+
+/// x moves to c and away again, before c has written it. The others die, c reads its folder, and then a cut writes x.
+#[test]
+fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
+    let opening = &[
+        Mishap(Kill(0)),
+        Mishap(LoseFolder(0)),
+        VoteOutTheDead,
+        Barrier,
+        Join(0),
+        Barrier,
+        Mishap(Kill(0)),
+        Mishap(Kill(1)),
+        VoteOutTheDead,
+        Write(2),
+        Restore(ALL),
+    ];
+    check_scene(Config {
+        mishaps: 5,
+        opening,
+        loses: true,
+        ..DELETION
+    });
+}
+
+/// x has moved away from c, whose next cut removes it. The others die, c reads its folder, and then that cut is written.
+#[test]
+fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
+    let opening = &[
+        Join(0),
+        Write(0),
+        Barrier,
+        Write(2),
+        Write(0),
+        Write(1),
+        Mishap(Kill(0)),
+        Mishap(Kill(1)),
+        VoteOutTheDead,
+        Write(2),
+    ];
+    check_scene(Config {
+        mishaps: 4,
+        opening,
+        kills: true,
+        changes: false,
+        ..MOVE_AND_LOSS
+    });
+}
+
+/// The disk of a is given up, and x changes. After a power cut, a writes another server before x has reached it.
+#[test]
+fn a_folder_that_was_behind_is_missing_until_it_has_caught_up() {
+    let opening = &[
+        Mishap(FillDisk(0)),
+        Change(0),
+        WriteAll,
+        Mishap(PowerCut),
+        Restore(ALL),
+    ];
+    check_scene(Config {
+        mishaps: 4,
+        opening,
+        fills: true,
+        has_others: true,
+        ..LOSSES
+    });
+}
+
+/// Of a pair, b restarts, and empties its folder. The memories have x, and the disk of c.
+const EMPTIED: &[Step] = &[
+    Mishap(Kill(1)),
+    VoteOutTheDead,
+    Barrier,
+    WriteAll,
+    Join(1),
+    Write(1),
+    Barrier,
+];
+
+#[test]
+fn a_newcomer_does_not_empty_the_only_folder_that_has_a_server() {
+    let opening = [EMPTIED, &[Mishap(Kill(2))]].concat().leak();
+    check_scene(Config {
+        mishaps: 3,
+        opening,
+        a_joins: true,
+        kills: true,
+        ..STILL
+    });
+}
+
+#[test]
+fn a_folder_that_is_still_empty_holds_no_copies_after_a_restore() {
+    let opening = [EMPTIED, &[Mishap(PowerCut)]].concat().leak();
+    check_scene(Config {
+        mishaps: 3,
+        opening,
+        a_joins: true,
+        kills: true,
+        ..STILL
+    });
+}
+
+/// The cluster goes on from its folders, and all disks are given up before any has noted that.
+#[test]
+fn versions_grow_although_all_disks_are_full() {
+    let opening = &[
+        Mishap(PowerCut),
+        Restore(ALL),
+        Mishap(FillDisk(0)),
+        Mishap(FillDisk(1)),
+        Mishap(FillDisk(2)),
+    ];
+    check_scene(Config {
+        mishaps: 5,
+        opening,
+        fills: true,
+        has_clock: true,
+        ..CHANGE
+    });
+}
+
+/// a is new in a view that goes on from the folders, and only its disk notes that view. b and c go on without a. The clock gives them the later epoch.
+#[test]
+fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
+    let opening = &[
+        Mishap(PowerCut),
+        Restore(ALL),
+        Barrier,
+        Write(0),
+        Write(0),
+        Mishap(PowerCut),
+        Restore(B_AND_C),
+        Barrier,
+        WriteAll,
+        Change(1),
+        Renew,
+        Barrier,
+        WriteAll,
+    ];
+    check_scene(Config {
+        mishaps: 3,
+        opening,
+        has_clock: true,
+        ..MOVE_AND_DELETION
+    });
+}

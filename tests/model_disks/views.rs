@@ -1,0 +1,200 @@
+//! The steps that lead from one view to the next. They stand for the membership and the barrier, and ask the shipped [`Roll`].
+
+use std::rc::Rc;
+
+use statekeeper::protocol::defect::Defect;
+use statekeeper::protocol::disks::Roll;
+use statekeeper::protocol::types::{Epoch, NodeId};
+use statekeeper::protocol::view::{Restored, View};
+
+use super::Config;
+use super::node::{Place, Process, Version, place_of};
+use super::world::{ALL, Blank, CLUSTER, Cluster, Places, World, bit, each, places};
+
+impl World {
+    /// Begins the first view, in which one member has x.
+    pub(super) fn found(&mut self, config: &Config) {
+        let founders = if config.a_joins { ALL & !bit(0) } else { ALL };
+        each(founders).for_each(|place| self.start(config, place));
+        self.begin(config, self.view_with(founders, Epoch(1)));
+        self.at(1).0.keep(Some(Version::Old));
+    }
+
+    /// Puts the newest copy of x on its two homes, and drops all others.
+    pub(super) fn barrier(&mut self, config: &Config) {
+        let cluster = self.cluster_mut();
+        (cluster.is_synced, cluster.holders, cluster.vanished) = (true, cluster.living, 0);
+        let (living, homes, blank) = (cluster.living, cluster.homes(), cluster.blank);
+        let newest = self.newest(living).filter(|_| blank != Blank::Due);
+        let is_blank = config.deletes && newest == Some(Version::New);
+        self.cluster_mut().blank = if is_blank {
+            Blank::Noted
+        } else {
+            Blank::Unnoted
+        };
+        for place in each(living) {
+            let (process, _) = self.at(place);
+            process.keep(newest.filter(|_| homes & bit(place) != 0));
+            process.on_synced();
+        }
+    }
+
+    pub(super) fn renew(&mut self, config: &Config) {
+        let next = self.cluster_mut().view.next(&[], None, &[]);
+        self.install(config, next);
+    }
+
+    pub(super) fn join(&mut self, config: &Config, place: Place) {
+        let cluster = self.cluster_mut().clone();
+        // Such a newcomer sets its records aside, where only an operator finds them.
+        self.promise.lacks_folder |= self.may_empty_folder(&cluster, place) == Some(false);
+        self.start(config, place);
+        let joiner = self.process(place).me.clone();
+        let next = cluster.view.next(&[], Some(&joiner), &[]);
+        self.install(config, next);
+    }
+
+    /// Installs the view of the living, as `Losses::judge` would propose it.
+    pub(super) fn vote_out(&mut self, config: &Config) {
+        let dice = self.dice(config);
+        let cluster = self.cluster_mut();
+        let members = cluster.view.members.iter();
+        let dead = members.filter(|it| cluster.living & bit(place_of(it.folder)) == 0);
+        let dead: Vec<NodeId> = dead.map(|member| member.id.clone()).collect();
+        let mut next = cluster.view.next(&dead, None, &[]);
+        if dead.len() > next.members.len() {
+            next.epoch = next.epoch.after_loss(dice);
+        }
+        cluster.vanished += dead.len() as u32;
+        cluster.holders &= cluster.living;
+        // Of three nodes, those that may have lost something are never more than those that have vanished. So the view waits,
+        // whatever the terms say.
+        if cluster.vanished > 1 || cluster.holders == 0 {
+            let goes_on = config.planted.has(Defect::SurvivorsGoOn);
+            next = if goes_on {
+                next.after_loss()
+            } else {
+                next.waiting()
+            };
+            self.promise.is_told |= goes_on;
+        }
+        self.install(config, next);
+    }
+
+    /// None if these nodes have to wait for others.
+    pub(super) fn restore(&mut self, config: &Config, there: Places) -> Option<()> {
+        each(there & !self.running()).for_each(|place| self.start(config, place));
+        let known = each(there).map(|place| self.process(place).folder().note().epoch);
+        let own = self.cluster.as_ref().map(|cluster| cluster.view.epoch);
+        let epoch = known.chain(own).max().filter(|it| *it > Epoch(0))?;
+        let waiting = self.view_with(there, epoch.next()).waiting();
+        self.begin(config, waiting.clone());
+        for place in each(there) {
+            let (process, disk) = self.at(place);
+            process.finish_reading(disk, &waiting);
+        }
+        let (restored, is_impatient) = self.call_roll(config, there, waiting.epoch)?;
+        self.promise.is_restored = true;
+        self.promise.is_told |= restored.is_lossy;
+        self.promise.lacks_folder |= is_impatient;
+        let holders = each(there).filter(|it| restored.holders.contains(&self.process(*it).me.id));
+        let holders = holders.map(bit).sum();
+        let cluster = self.cluster_mut();
+        (cluster.holders, cluster.vanished) = (holders, restored.missing.len() as u32);
+        self.install(config, waiting.with_restored(restored));
+        Some(())
+    }
+
+    /// Decides as `Restore::next_view` does. Also returns whether the patience with some node has run out.
+    fn call_roll(&self, config: &Config, there: Places, epoch: Epoch) -> Option<(Restored, bool)> {
+        let processes = each(there).map(|place| self.process(place));
+        let folders = processes.map(|it| (&it.me.id, it.folder())).collect();
+        let roll = Roll::of(CLUSTER, folders, config.planted);
+        let awaited = roll.awaited().into_iter();
+        let awaited = awaited.map(|(seat, _)| bit(place_of(seat.folder)));
+        let awaited = awaited.fold(0, |all, one| all | one) & !self.harmed;
+        let is_impatient = config.has_patience && roll.has_enough() && awaited.count_ones() == 1;
+        let waits = awaited != 0 && !is_impatient && !config.planted.has(Defect::FirstFoldersGoOn);
+        // An operator accepts a loss when all nodes are there that can come. With sound folders and disks, nobody must need that.
+        let has_reason = self.harmed != 0 || config.fills;
+        let is_accepted = has_reason && there == ALL & !self.gone;
+        if waits || config.refuses && roll.is_lossy() && !is_accepted {
+            return None;
+        }
+        let leader = &self.process(each(there).next()?).me.id;
+        let restored = Restored {
+            epoch: roll
+                .last_epoch()
+                .max(epoch)
+                .after_stop(self.dice(config), leader),
+            disks: roll.disks(),
+            memories: roll.memories(),
+            holders: roll.holders(),
+            behind: roll.behind(),
+            missing: roll.missing().iter().map(|it| it.life.clone()).collect(),
+            is_lossy: roll.is_lossy(),
+        };
+        Some((restored, is_impatient))
+    }
+
+    /// Without a clock, these are the worst dice: a later jump is shorter than an earlier one.
+    fn dice(&self, config: &Config) -> u64 {
+        let happened = config.mishaps - self.mishaps;
+        1_000
+            * u64::from(if config.has_clock {
+                happened
+            } else {
+                self.mishaps
+            })
+    }
+
+    fn start(&mut self, config: &Config, place: Place) {
+        self.lives += 1;
+        let process = Process::start(&self.nodes[place].disk, self.lives, config.planted);
+        self.node_mut(place).process = Some(process);
+    }
+
+    fn view_with(&self, there: Places, epoch: Epoch) -> View {
+        let members = Vec::from_iter(each(there).map(|it| self.process(it).me.clone()));
+        let alone = View::alone(CLUSTER, members[0].clone());
+        View {
+            epoch,
+            members,
+            ..alone
+        }
+    }
+
+    /// Installs a view of which nobody knows who has copies.
+    fn begin(&mut self, config: &Config, view: View) {
+        self.cluster = Some(Cluster {
+            view: Rc::new(view.clone()),
+            living: 0,
+            is_synced: false,
+            holders: 0,
+            vanished: 0,
+            blank: Blank::Unnoted,
+        });
+        self.install(config, view);
+    }
+
+    /// All members install the view at once.
+    fn install(&mut self, config: &Config, view: View) {
+        let living = places(|place| view.members.iter().any(|it| place_of(it.folder) == place));
+        let before = self.cluster_mut().clone();
+        let is_clean = before.is_synced && self.is_purged(config, before.living & living);
+        let has_blank = self.newest(before.living & living) == Some(Version::New);
+        let is_due = before.blank == Blank::Noted && is_clean && has_blank && !view.waits();
+        for place in each(living) {
+            self.node_mut(place).stale_view = None;
+            let (process, disk) = self.at(place);
+            process.install(disk, &view);
+        }
+        self.cluster = Some(Cluster {
+            view: Rc::new(view),
+            living,
+            is_synced: false,
+            blank: if is_due { Blank::Due } else { Blank::Unnoted },
+            ..before
+        });
+    }
+}

@@ -1,0 +1,516 @@
+//! One moment of the cluster, and what can happen next.
+
+use std::rc::Rc;
+
+use statekeeper::protocol::defect::Defect;
+use statekeeper::protocol::types::{ClusterId, Epoch};
+use statekeeper::protocol::view::View;
+
+use super::Config;
+use super::node::{Disk, NODES, Place, Process, Version, place_of};
+use super::promise::{Promise, Wrong};
+
+pub(super) const CLUSTER: ClusterId = ClusterId(1);
+
+/// A set of nodes, one bit each.
+pub(super) type Places = u8;
+
+pub(super) const ALL: Places = (1 << NODES) - 1;
+
+pub(super) const fn bit(place: Place) -> Places {
+    1 << place
+}
+
+pub(super) fn each(places: Places) -> impl Iterator<Item = Place> {
+    (0..NODES).filter(move |place| places & bit(*place) != 0)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// The node writes a cut, or empties its folder. A disk that was full has room again.
+    Write(Place),
+    /// The node writes a cut that has records of other servers.
+    WriteOthers(Place),
+    /// All disks that have room are written until they have nothing left to do.
+    WriteAll,
+    Barrier,
+    /// A client of that node changes or deletes x.
+    Change(Place),
+    /// The same members install the next view, so that a blank can go.
+    Renew,
+    VoteOutTheDead,
+    Join(Place),
+    /// A node that was voted out hears of that.
+    HearOfEviction(Place),
+    /// These nodes come together in a view that waits, and go on from their folders.
+    Restore(Places),
+    /// An operator copies the folder of a.
+    CopyFolder,
+    Mishap(Mishap),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Mishap {
+    Kill(Place),
+    PowerCut,
+    /// The others vote out a member that still runs.
+    CutOff(Place),
+    GoForGood(Place),
+    LoseFolder(Place),
+    /// An operator puts the copy in the place of the folder of a.
+    PutCopyBack,
+    /// The disk takes nothing, and is given up.
+    FillDisk(Place),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    pub(super) disk: Disk,
+    /// None if the node does not run. Such a node starts within the step in which it joins or restores.
+    pub(super) process: Option<Process>,
+    /// The last view of a node that runs, and does not know that it was voted out.
+    pub(super) stale_view: Option<Rc<View>>,
+}
+
+/// The latest view, while any of its members runs.
+#[derive(Clone, Debug)]
+pub(super) struct Cluster {
+    pub(super) view: Rc<View>,
+    /// The members that run.
+    pub(super) living: Places,
+    pub(super) is_synced: bool,
+    /// The members that had copies at the last barrier, and have not been voted out.
+    pub(super) holders: Places,
+    /// How many members were voted out since that barrier.
+    pub(super) vanished: u32,
+    pub(super) blank: Blank,
+}
+
+/// How far the blank of x is on its way out: see `engine/slots/blanks.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Blank {
+    Unnoted,
+    /// It was there when the view was installed.
+    Noted,
+    /// The barrier of the view drops it.
+    Due,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct World {
+    pub(super) nodes: [Rc<Node>; NODES],
+    pub(super) cluster: Option<Cluster>,
+    /// The nodes that never run again.
+    pub(super) gone: Places,
+    /// The nodes whose folders were lost or replaced. An operator forgets these and the gone, and no others.
+    pub(super) harmed: Places,
+    pub(super) copy: Option<Rc<Disk>>,
+    /// How many lives have begun.
+    pub(super) lives: u64,
+    /// How many mishaps may still happen.
+    pub(super) mishaps: u8,
+    pub(super) promise: Promise,
+    pub(super) wrong: Option<Wrong>,
+}
+
+impl Cluster {
+    pub(super) fn members(&self) -> Places {
+        let members = self.view.members.iter();
+        members.map(|member| bit(place_of(member.folder))).sum()
+    }
+
+    /// Where x lives: on the first two members.
+    pub(super) fn homes(&self) -> Places {
+        each(self.members()).take(2).map(bit).sum()
+    }
+}
+
+// What the steps ask.
+impl World {
+    /// A cluster that has served x for long. All is on the disks. Then the steps of the opening follow.
+    pub(super) fn first(config: &Config) -> Self {
+        let node = |place| Node {
+            disk: Disk::empty(place, 0),
+            process: None,
+            stale_view: None,
+        };
+        let mut world = Self {
+            nodes: std::array::from_fn(|place| Rc::new(node(place))),
+            cluster: None,
+            gone: 0,
+            harmed: 0,
+            copy: None,
+            lives: 0,
+            mishaps: config.mishaps,
+            promise: Promise::new(),
+            wrong: None,
+        };
+        world.found(config);
+        world.barrier(config);
+        world.write_all();
+        let opening = config.opening.iter();
+        opening.fold(world, |world, step| world.after_opening(config, *step))
+    }
+
+    fn after_opening(&self, config: &Config, step: Step) -> Self {
+        let is_possible = step == Step::WriteAll || self.steps(config).contains(&step);
+        let next = is_possible.then(|| self.after(config, step)).flatten();
+        let next = next.filter(|next| next.wrong.is_none());
+        next.unwrap_or_else(|| panic!("the opening fails at {step:?}"))
+    }
+
+    pub(super) fn process(&self, place: Place) -> &Process {
+        let process = self.nodes[place].process.as_ref();
+        process.expect("the node runs")
+    }
+
+    pub(super) fn running(&self) -> Places {
+        places(|place| self.nodes[place].process.is_some())
+    }
+
+    /// The view in which that node runs.
+    pub(super) fn view_of(&self, place: Place) -> Rc<View> {
+        let latest = self.cluster.as_ref().map(|cluster| &cluster.view);
+        let view = self.nodes[place].stale_view.as_ref().or(latest);
+        Rc::clone(view.expect("the node runs"))
+    }
+
+    /// Whether the other disks have all that the folder of that newcomer may have. None while no member knows.
+    pub(super) fn may_empty_folder(&self, cluster: &Cluster, newcomer: Place) -> Option<bool> {
+        let have_all = |place| self.process(place).have_all(&cluster.view);
+        match self.nodes[newcomer].disk.x {
+            None => Some(true),
+            Some(_) => each(cluster.living).find_map(have_all),
+        }
+    }
+
+    /// Whether all nodes that are left are in one view, and it serves.
+    pub(super) fn is_whole(&self) -> bool {
+        self.serving()
+            .is_some_and(|cluster| cluster.living == ALL & !self.gone)
+    }
+
+    /// Whether no folder will be read any more.
+    pub(super) fn is_past_folders(&self) -> bool {
+        let is_calm = |it: &Cluster| !it.view.waits() && it.living == it.members();
+        self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_calm)
+    }
+
+    /// The cluster, if clients get answers about x.
+    fn serving(&self) -> Option<&Cluster> {
+        let answers = |place| !self.process(place).disks.holds_answers();
+        self.cluster.as_ref().filter(|cluster| {
+            let homes = cluster.homes();
+            let has_homes = homes.count_ones() == 2 && homes & !cluster.living == 0;
+            cluster.is_synced && has_homes && each(homes).all(answers)
+        })
+    }
+
+    pub(super) fn newest(&self, among: Places) -> Option<Version> {
+        each(among).filter_map(|place| self.process(place).x).max()
+    }
+
+    pub(super) fn is_purged(&self, config: &Config, among: Places) -> bool {
+        each(among).all(|place| self.process(place).is_purged)
+            || config.planted.has(Defect::BlankBeforeDisks)
+    }
+
+    /// Whether some note expects more changes than the disk of that node has.
+    fn is_behind(&self, place: Place) -> bool {
+        let disk = &self.nodes[place].disk;
+        let mut seats = self.nodes.iter().flat_map(|node| &node.disk.note.seats);
+        seats.any(|seat| seat.folder == Some(disk.id) && seat.changes > disk.note.changes)
+    }
+}
+
+// What can happen next.
+impl World {
+    pub(super) fn steps(&self, config: &Config) -> Vec<Step> {
+        let mut steps = self.writes(config);
+        if let Some(cluster) = self.cluster.as_ref().filter(|it| !it.view.waits()) {
+            self.steps_of_cluster(config, cluster, &mut steps);
+        } else {
+            steps.extend((1..=ALL).filter(|it| self.can_meet(*it)).map(Step::Restore));
+        }
+        let stale = (0..NODES).filter(|place| self.nodes[*place].stale_view.is_some());
+        steps.extend(stale.map(Step::HearOfEviction));
+        if self.mishaps > 0 {
+            if config.has_copies && self.copy.is_none() && self.harmed & bit(0) == 0 {
+                steps.push(Step::CopyFolder);
+            }
+            steps.extend(self.possible_mishaps(config).into_iter().map(Step::Mishap));
+        }
+        steps
+    }
+
+    /// The order of the writes shows only when a folder is read.
+    fn writes(&self, config: &Config) -> Vec<Step> {
+        let running = || each(self.running());
+        if self.is_past_folders() {
+            let full = running().filter(|place| self.process(*place).is_full);
+            return full.map(Step::Write).chain([Step::WriteAll]).collect();
+        }
+        let behind = running().filter(|place| config.has_others && self.is_behind(*place));
+        let others = behind.map(Step::WriteOthers);
+        let busy = running().filter(|place| !self.is_idle(*place));
+        busy.map(Step::Write).chain(others).collect()
+    }
+
+    /// Whether a cut of that node would change nothing.
+    fn is_idle(&self, place: Place) -> bool {
+        let process = self.process(place);
+        let is_answered = |other: &Process| other.heard[place].answers >= other.asks;
+        let mut others = each(self.running() & !bit(place)).map(|it| self.process(it));
+        let is_asked = process.is_full || process.sure.is_some() || !others.all(is_answered);
+        self.is_at_rest(place) && !is_asked
+    }
+
+    fn steps_of_cluster(&self, config: &Config, cluster: &Cluster, steps: &mut Vec<Step>) {
+        if cluster.living != cluster.members() {
+            steps.push(Step::VoteOutTheDead);
+        } else {
+            steps.extend((!cluster.is_synced).then_some(Step::Barrier));
+            let down = each(ALL & !self.running() & !self.gone);
+            steps.extend(down.filter(|it| self.admits(cluster, *it)).map(Step::Join));
+            steps.extend(self.wants_view(config, cluster).then_some(Step::Renew));
+        }
+        let may_change = config.changes && self.mishaps > 0 && !self.promise.has_changed();
+        if may_change && self.serving().is_some() {
+            let clients = if config.is_sure { NODES } else { 1 };
+            steps.extend(each(cluster.living).take(clients).map(Step::Change));
+        }
+    }
+
+    fn admits(&self, cluster: &Cluster, newcomer: Place) -> bool {
+        let is_settled = cluster.is_synced || cluster.living.count_ones() == 1;
+        is_settled && self.may_empty_folder(cluster, newcomer).is_some()
+    }
+
+    fn wants_view(&self, config: &Config, cluster: &Cluster) -> bool {
+        let has_blank = config.deletes && self.newest(cluster.living) == Some(Version::New);
+        let helps = cluster.blank == Blank::Unnoted || self.is_purged(config, cluster.living);
+        self.mishaps > 0 && cluster.is_synced && has_blank && helps
+    }
+
+    /// Whether a view that waits can have just these members.
+    fn can_meet(&self, there: Places) -> bool {
+        let survivors = self.cluster.as_ref().map_or(0, |cluster| cluster.living);
+        let are_enough = there.count_ones() > 1 || there & self.running() != 0;
+        are_enough && there & self.gone == 0 && survivors & !there == 0
+    }
+
+    fn possible_mishaps(&self, config: &Config) -> Vec<Mishap> {
+        let (running, only_if) = (self.running(), |is: bool, set| {
+            each(if is { set } else { 0 })
+        });
+        let down = ALL & !running & !self.gone;
+        let used = places(|place| self.nodes[place].disk.note.epoch > Epoch(0));
+        let with_room = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
+        let is_three = |it: &Cluster| it.living == ALL && !it.view.waits();
+        let can_vote = self.cluster.as_ref().is_some_and(is_three);
+        let mut mishaps = Vec::from_iter((running != 0).then_some(Mishap::PowerCut));
+        mishaps.extend(only_if(config.kills, running).map(Mishap::Kill));
+        mishaps.extend(only_if(config.cuts_off && can_vote, ALL).map(Mishap::CutOff));
+        mishaps.extend(only_if(config.loses && self.gone == 0, down).map(Mishap::GoForGood));
+        mishaps.extend(only_if(config.loses, down & used).map(Mishap::LoseFolder));
+        mishaps.extend(only_if(config.fills, with_room).map(Mishap::FillDisk));
+        mishaps.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Mishap::PutCopyBack));
+        mishaps
+    }
+}
+
+// What comes of it.
+impl World {
+    /// None if the rules refuse that step.
+    pub(super) fn after(&self, config: &Config, step: Step) -> Option<Self> {
+        let mut next = self.clone();
+        match step {
+            Step::Write(place) => next.write(place, false),
+            Step::WriteOthers(place) => next.write(place, true),
+            Step::WriteAll => next.write_all(),
+            Step::Barrier => next.barrier(config),
+            Step::Change(client) => next.change(config, client),
+            Step::Renew => next.renew(config),
+            Step::VoteOutTheDead => next.vote_out(config),
+            Step::Join(place) => next.join(config, place),
+            Step::HearOfEviction(place) => next.stop(place),
+            Step::Restore(there) => next.restore(config, there)?,
+            Step::CopyFolder => next.copy = Some(Rc::new(self.nodes[0].disk.clone())),
+            Step::Mishap(mishap) => next.suffer(config, mishap),
+        }
+        if !matches!(step, Step::CopyFolder | Step::Mishap(Mishap::Kill(_))) {
+            next.ping();
+        }
+        next.wrong = next.judge(config).err();
+        Some(next)
+    }
+
+    pub(super) fn node_mut(&mut self, place: Place) -> &mut Node {
+        Rc::make_mut(&mut self.nodes[place])
+    }
+
+    pub(super) fn at(&mut self, place: Place) -> (&mut Process, &mut Disk) {
+        let Node { process, disk, .. } = self.node_mut(place);
+        (process.as_mut().expect("the node runs"), disk)
+    }
+
+    pub(super) fn cluster_mut(&mut self) -> &mut Cluster {
+        self.cluster.as_mut().expect("a member runs")
+    }
+
+    fn suffer(&mut self, config: &Config, mishap: Mishap) {
+        self.mishaps -= 1;
+        match mishap {
+            Mishap::Kill(place) => self.stop(place),
+            Mishap::PowerCut => (0..NODES).for_each(|place| self.stop(place)),
+            Mishap::CutOff(place) => {
+                self.node_mut(place).stale_view = Some(self.view_of(place));
+                self.cluster_mut().living &= !bit(place);
+                self.vote_out(config);
+            }
+            Mishap::GoForGood(place) => {
+                self.gone |= bit(place);
+                self.replace_folder(place, Disk::empty(place, 0));
+            }
+            Mishap::LoseFolder(place) => {
+                let lost_before = self.nodes[place].disk.id.0 / NODES as u64 + 1;
+                self.replace_folder(place, Disk::empty(place, lost_before));
+            }
+            Mishap::PutCopyBack => {
+                let copy = self.copy.take().expect("there is a copy");
+                self.replace_folder(0, Rc::unwrap_or_clone(copy));
+            }
+            Mishap::FillDisk(place) => {
+                let view = self.view_of(place);
+                let (process, disk) = self.at(place);
+                process.fill(disk, &view);
+            }
+        }
+        if self.mishaps == 0 {
+            self.copy = None;
+        }
+    }
+
+    fn replace_folder(&mut self, place: Place, disk: Disk) {
+        self.node_mut(place).disk = disk;
+        self.harmed |= bit(place);
+        self.promise.lacks_folder = true;
+    }
+
+    fn stop(&mut self, place: Place) {
+        let node = self.node_mut(place);
+        (node.process, node.stale_view) = (None, None);
+        self.cluster.take_if(|cluster| {
+            cluster.living &= !bit(place);
+            cluster.living == 0
+        });
+    }
+
+    fn write(&mut self, place: Place, has_others: bool) {
+        let view = self.view_of(place);
+        let (process, disk) = self.at(place);
+        process.write(disk, &view, has_others);
+        process.drive(disk, &view);
+    }
+
+    fn write_all(&mut self) {
+        // Cuts empty the folder, begin a round, answer it, and note the base, the horizon and the changes of the others.
+        for _ in 0..6 {
+            self.ping();
+            let is_done = |place| self.process(place).is_full || self.is_at_rest(place);
+            if each(self.running()).all(is_done) {
+                return;
+            }
+            for place in each(self.running()) {
+                if !self.process(place).is_full {
+                    self.write(place, false);
+                }
+            }
+        }
+    }
+
+    fn is_at_rest(&self, place: Place) -> bool {
+        let process = self.process(place);
+        process.is_purged && process.has_caught_up(&self.nodes[place].disk)
+    }
+
+    fn change(&mut self, config: &Config, client: Place) {
+        let cluster = self.cluster_mut();
+        let (homes, view) = (cluster.homes(), Rc::clone(&cluster.view));
+        each(homes).for_each(|place| self.at(place).0.keep(Some(Version::New)));
+        self.promise.change(view.epoch);
+        if config.is_sure {
+            self.at(client).0.wait_for_disks(&view);
+        }
+    }
+
+    /// The members drive their rules and ping each other, until none has news.
+    fn ping(&mut self) {
+        let Some(Cluster { view, living, .. }) = self.cluster.clone() else {
+            return;
+        };
+        self.drive(&view, living);
+        loop {
+            for from in each(living) {
+                let sender = self.process(from).me.clone();
+                for to in each(living & !bit(from)) {
+                    let receiver = self.process(to).me.id.clone();
+                    let progress = self.at(from).0.progress_for(&receiver);
+                    self.at(to).0.hear(&sender, progress);
+                }
+            }
+            if !self.drive(&view, living) {
+                return;
+            }
+        }
+    }
+
+    fn drive(&mut self, view: &View, living: Places) -> bool {
+        let mut has_news = false;
+        for place in each(living) {
+            let (process, disk) = self.at(place);
+            has_news |= process.drive(disk, view);
+        }
+        has_news
+    }
+
+    /// Clients look at x whenever they can.
+    fn judge(&mut self, config: &Config) -> Result<(), Wrong> {
+        if let Some(cluster) = self.serving().cloned() {
+            let is_deleted = config.deletes && self.promise.has_changed();
+            let seen = self.newest(cluster.homes());
+            let seen = seen.or(is_deleted.then_some(Version::New));
+            self.promise.see(seen, cluster.view.epoch)?;
+            self.raise_promise(config, &cluster);
+        }
+        for place in each(self.running()) {
+            if self.process(place).is_sure {
+                self.at(place).0.is_sure = false;
+                self.promise.secure();
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the last state one that must come back, if the disks have it.
+    fn raise_promise(&mut self, config: &Config, cluster: &Cluster) {
+        let working = places(|it| cluster.living & bit(it) != 0 && !self.process(it).is_full);
+        let has_change = |place: Place| self.nodes[place].disk.x == Some(Version::New);
+        let is_change = self.promise.last == Some(Version::New);
+        let has_noted = |place: Place| self.nodes[place].disk.note.epoch == cluster.view.epoch;
+        let is_known = is_change && each(cluster.members()).all(has_noted);
+        let is_on_both = is_known && each(cluster.homes()).all(has_change);
+        let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
+        let are_at_rest = each(working).all(|it| self.is_at_rest(it));
+        // An old copy is seen only when the other notes have heard of the change.
+        if are_at_rest && working.count_ones() > 1 || is_on_both && !config.has_copies {
+            self.promise.secure();
+        } else if are_at_rest && is_on_one {
+            self.promise.secure_with_all_folders();
+        }
+    }
+}
+
+pub(super) fn places(holds: impl Fn(Place) -> bool) -> Places {
+    (0..NODES).filter(|place| holds(*place)).map(bit).sum()
+}
