@@ -51,7 +51,7 @@ pub struct Restored {
     pub memories: Vec<NodeId>,
     /// The members that bring all their copies of the base. The others have only what has reached them since.
     pub holders: Vec<NodeId>,
-    /// The members whose folders have less than they should have.
+    /// The members whose folders have less than they should have, or have been in no view since the base.
     pub behind: Vec<NodeId>,
     /// The former members that do not bring what they had.
     pub missing: Vec<NodeId>,

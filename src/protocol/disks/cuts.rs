@@ -130,7 +130,7 @@ impl Cuts {
             self.clear(view, true, out);
         }
         if restored.behind.contains(me) {
-            // Its next cut must not make it look like the folder that the others remember.
+            // Its next cut must not make it look like a folder that has all its copies.
             self.note_mut().begun = view.epoch;
         }
         self.attach(now, view);

@@ -112,10 +112,16 @@ impl<'a> Roll<'a> {
         self.lives(|folder| whole.iter().any(|seat| seat.folder == Some(folder.id)))
     }
 
-    /// The lives whose folders have less than they should have.
+    /// The lives whose folders have less than they should have, or have been in no view since the base.
     pub fn behind(&self) -> Vec<NodeId> {
-        let missing = self.missing();
-        self.lives(|folder| missing.iter().any(|seat| seat.folder == Some(folder.id)))
+        self.lives(|folder| {
+            let mut seats = self
+                .seats
+                .iter()
+                .filter(|it| it.folder == Some(folder.id))
+                .peekable();
+            seats.peek().is_none() || seats.any(|seat| !self.is_brought(seat))
+        })
     }
 
     /// Whether some node has not stopped since its last view.
@@ -195,12 +201,10 @@ impl<'a> Roll<'a> {
         self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
     }
 
-    /// Whether that member had just joined with a new folder, which is there and has never had a record.
+    /// Whether that member had just come, so that no note has heard of its disk. Its folder is there, with all that it ever had.
     fn had_nothing(&self, seat: &Seat) -> bool {
-        seat.changes == 0
-            && self
-                .folders_of(seat)
-                .any(|it| it.note().changes == 0 && !it.has_memory)
+        let is_at_rest = |folder: &Folder| !folder.has_memory && folder.is_read != Some(false);
+        seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
     }
 
     fn is_behind(&self, folder: &Folder, seat: &Seat) -> bool {

@@ -239,6 +239,18 @@ fn the_folder_of_a_former_member_counts_until_the_others_have_its_copies_on_disk
 }
 
 #[test]
+fn a_folder_that_was_in_no_view_since_the_base_holds_no_copies() {
+    let mut three = Three::new();
+    // A node that is alone sets no horizon, so the records of the others still count.
+    three.install(view(3, &[0]));
+    three.pass(Millis(3_000));
+    let (lives, folders) = ([id(0), id(1)], [three.folder(0), three.folder(1)]);
+    let roll = Roll::of(CLUSTER, lives.iter().zip(&folders).collect(), Planted::NONE);
+    assert_eq!(roll.disks(), lives);
+    assert_eq!((roll.holders(), roll.behind()), (vec![id(0)], vec![id(1)]));
+}
+
+#[test]
 fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     let sets_aside = |next: View| {
         let mut disks = Disks::new(Some(Three::new().folder(2)), Planted::NONE);
