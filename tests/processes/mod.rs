@@ -9,6 +9,7 @@ mod broken_logs;
 mod clocks;
 mod clusters;
 mod deadly_calls;
+mod disks;
 mod elsewhere;
 mod exports;
 mod failover;

@@ -29,6 +29,8 @@ pub(crate) struct Spec {
     pub(crate) program: PathBuf,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) options: Vec<String>,
+    /// The variables that it gets beside those of the sandbox.
+    pub(crate) env: Vec<(String, String)>,
     /// The file of the network namespace that it runs in.
     pub(crate) namespace: Option<String>,
 }
@@ -40,6 +42,7 @@ impl Spec {
             program: PROGRAM.into(),
             listen: None,
             options: Vec::new(),
+            env: Vec::new(),
             namespace: None,
         }
     }
@@ -65,6 +68,11 @@ impl Spec {
         self
     }
 
+    pub(crate) fn env(mut self, variable: &str, value: &str) -> Self {
+        self.env.push((variable.to_owned(), value.to_owned()));
+        self
+    }
+
     /// The name without the host.
     pub(crate) fn short(&self) -> &str {
         short(&self.name)
@@ -81,7 +89,8 @@ impl Spec {
         };
         command
             .args([&self.name, "--log", "info"])
-            .args(&self.options);
+            .args(&self.options)
+            .envs(self.env.iter().cloned());
         if let Some(addr) = self.listen {
             command.arg("--listen").arg(addr.to_string());
         }

@@ -1,0 +1,77 @@
+//! A disk takes nothing while its node runs.
+
+use std::fs;
+
+use super::stage::{ABC, Stage, counter, disk_line};
+use crate::support::wait_until;
+
+#[test]
+fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_cut() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.wait_on_disk();
+    stage.break_disk("a", "full");
+    stage.wait_logged("a", "the disk of this node takes nothing");
+    stage.work();
+    let b = stage.cluster.node("b");
+    wait_until("the disk is given up", || {
+        disk_line(&b, "a").contains("given up")
+    });
+    stage.wait_logged("c", "has taken nothing for 10 s");
+    let refused = b.ask("stop_all");
+    assert!(
+        refused.starts_with("error: the disk takes nothing on a"),
+        "{refused}"
+    );
+    stage.work();
+    stage.wait_on_disks_of(&stage.others("a"));
+    stage.cut_power_now();
+
+    // The disk is still full.
+    stage.come_back(&ABC);
+    let line = stage.wait_logged("b", "back from disks");
+    assert!(line.contains("without a@"), "{line}");
+}
+
+#[test]
+fn a_disk_that_was_given_up_counts_again_when_it_has_caught_up() {
+    let stage = Stage::new();
+    stage.break_disk("a", "slow");
+    stage.wait_logged("b", "has taken nothing for 10 s");
+    stage.work();
+    stage.mend_disk("a");
+    stage.wait_logged("b", "counts again");
+    stage.wait_safe("a");
+    stage.cut_power();
+    stage.start(&["a", "c"]);
+    stage.forget("b");
+    stage.check_all();
+}
+
+#[test]
+fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
+    const LIMIT: u64 = 1 << 20;
+    let stage = Stage::with(&["a", "b"], |spec| match spec.short() {
+        "a" => spec.option("--disk-max", &LIMIT.to_string()),
+        _ => spec,
+    });
+    // Each of the two nodes has all players, and their names alone are beyond the limit.
+    stage.fill(&"long".repeat(50), 5_500);
+    let line = stage.wait_logged("a", "reached their limit");
+    assert!(
+        line.contains("--disk-max") && line.contains("answers go on"),
+        "{line}"
+    );
+    stage.work();
+    let a = stage.cluster.node("a");
+    assert!(disk_line(&a, "a").contains("reached their limit"));
+    assert!(counter(&a, "disk_bytes").is_some_and(|bytes| bytes <= LIMIT));
+    let records = fs::read_dir(stage.folder("a").join("records")).expect("its records");
+    let bytes: u64 = records
+        .flatten()
+        .flat_map(|it| it.metadata())
+        .map(|it| it.len())
+        .sum();
+    assert!(bytes <= LIMIT, "{bytes}");
+    stage.check("a");
+}

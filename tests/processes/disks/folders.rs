@@ -1,0 +1,143 @@
+//! A folder is not what it was when the nodes start again: old, empty, damaged, or of another cluster or release.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::stage::{ABC, Stage, copy, files};
+use crate::support::sandbox::{Ended, Sandbox};
+
+#[test]
+fn an_old_copy_of_a_folder_counts_as_missing() {
+    let stage = Stage::new();
+    let backup = stage.cluster.sandbox.path("backup");
+    stage.wait_safe("a");
+    stage.wait_on_disk();
+    copy(&stage.data("a"), &backup);
+    // The disk of a gets on, the others hear of that, and their disks note it.
+    for _ in 0..3 {
+        stage.work();
+        stage.wait_on_disk();
+    }
+    stage.stop_all();
+    copy(&backup.join("a.disk"), &stage.folder("a"));
+    stage.start(&ABC);
+    stage.wait_logged("b", "the folder is an old copy");
+    stage.forget("a");
+    stage.check_all();
+}
+
+#[test]
+fn the_log_names_a_folder_that_was_emptied_and_the_command_that_goes_on_without_it() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.stop_all();
+    fs::remove_dir_all(stage.data("a")).expect("its data");
+    stage.start(&ABC);
+    let line = stage.wait_logged("b", "the folder is empty");
+    assert!(line.contains("'forget a"), "{line}");
+    stage.forget("a");
+    stage.check_all();
+}
+
+#[test]
+fn the_folder_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
+    let other = Stage::new();
+    other.fill("stranger", 20);
+    other.stop_all();
+    other.come_back(&ABC);
+    let theirs = other.cluster.node("a").view();
+    other.stop_all();
+
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    let ours = stage.cluster.node("a").view();
+    assert!(theirs.epoch > ours.epoch);
+    stage.stop_all();
+    copy(&other.folder("a"), &stage.folder("a"));
+    stage.start(&ABC);
+    stage.forget("a");
+    assert_eq!(stage.cluster.node("b").view().cluster, ours.cluster);
+    stage.check("b");
+    let kept: Vec<Vec<u8>> = files(&stage.folder("a")).into_values().collect();
+    for (path, bytes) in files(&other.folder("a").join("records")) {
+        assert!(
+            kept.contains(&bytes),
+            "{path:?} of the other cluster is gone"
+        );
+    }
+}
+
+#[test]
+fn a_damaged_store_is_set_aside_and_counts_as_missing() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.wait_on_disk();
+    stage.work();
+    stage.stop_all();
+    let records = stage.folder("a").join("records");
+    let largest = files(&records)
+        .into_iter()
+        .max_by_key(|(_, bytes)| bytes.len());
+    let (name, mut bytes) = largest.expect("a file");
+    let at = bytes.len() / 3;
+    bytes[at] ^= 1;
+    fs::write(records.join(&name), &bytes).expect("a file");
+
+    stage.start(&ABC);
+    let line = stage.wait_logged("a", "is damaged");
+    assert!(line.contains("aside-1"), "{line}");
+    stage.forget("a");
+    stage.check_all();
+    let aside = files(&stage.folder("a").join("aside-1"));
+    assert!(aside.get(&name) == Some(&bytes), "{:?}", aside.keys());
+}
+
+/// Starts the node a once more in the folder of a stopped cluster, and lets it end.
+fn start_alone(stage: &Stage) -> Ended {
+    let command = stage.spec("a").command(&stage.cluster.sandbox);
+    crate::support::sandbox::run(command, "")
+}
+
+#[test]
+fn a_later_format_is_refused_and_stays_untouched() {
+    let stage = Stage::new();
+    stage.stop_all();
+    let folder = stage.folder("a");
+    let ours = files(&folder);
+    let last = ours.keys().rfind(|path| path.starts_with("records"));
+    for path in [&PathBuf::from("folder"), last.expect("a file of records")] {
+        let mut later = ours[path].clone();
+        let end = later
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .expect("a title");
+        assert!(later[..end].ends_with(b", format 1"));
+        later[end - 1] = b'9';
+        fs::write(folder.join(path), later).expect("a file");
+        let before = files(&folder);
+        let ended = start_alone(&stage);
+        assert_eq!(ended.code, Some(1), "{ended:?}");
+        assert!(ended.stderr.contains("a later release wrote"), "{ended:?}");
+        assert!(files(&folder) == before, "the node has changed the folder");
+        fs::write(folder.join(path), &ours[path]).expect("a file");
+    }
+    stage.come_back(&ABC);
+}
+
+#[test]
+fn a_node_whose_folder_cannot_be_used_does_not_start_and_says_what_to_do() {
+    let sandbox = Sandbox::calm();
+    assert_eq!(sandbox.run(&["a"], "nodes\n").code, Some(0));
+    let records = sandbox.path("run/a.disk/records");
+    if records.exists() {
+        fs::remove_dir_all(&records).expect("a directory");
+    }
+    // Modes would not stop root.
+    fs::write(&records, "in the way").expect("a file");
+    let ended = sandbox.run(&["a"], "nodes\n");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    for text in ["a.disk/records", "--data"] {
+        assert!(ended.stderr.contains(text), "{ended:?}");
+    }
+    assert_eq!(fs::read(&records).expect("a file"), b"in the way");
+}

@@ -1,0 +1,61 @@
+//! Which nodes have a disk: `--no-disk`, `--cluster`, `--keep`.
+
+use super::stage::{ABC, Stage, counter, disk_line};
+use crate::support::sandbox::Sandbox;
+
+/// Gives a player 5 points in a cluster of three that then ends, and returns the total.
+#[track_caller]
+fn total_in_cluster(sandbox: &Sandbox, options: &[&str]) -> String {
+    let arguments = [&["--cluster", "3"], options].concat();
+    let ended = sandbox.run(&arguments, "reward_player ann 5\n");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.stdout.trim_end().to_owned()
+}
+
+#[test]
+fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players() {
+    let sandbox = Sandbox::calm();
+    assert_eq!(total_in_cluster(&sandbox, &[]), "5");
+    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
+    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
+    assert_eq!(total_in_cluster(&sandbox, &[]), "5");
+    // The run in between has not touched the folders.
+    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "15");
+}
+
+#[test]
+fn nodes_without_disks_have_no_folders_and_begin_empty() {
+    let stage = Stage::with(&ABC, |spec| spec.flag("--no-disk"));
+    assert_eq!(counter(&stage.cluster.node("a"), "disk_bytes"), None);
+    stage.without_client(|| {
+        stage.kill(&ABC);
+        stage.start(&ABC);
+        stage.cluster.wait_serving();
+        assert!(stage.export("a").is_empty());
+    });
+    assert!(ABC.iter().all(|name| !stage.folder(name).exists()));
+}
+
+#[test]
+fn sure_answers_need_a_disk() {
+    let ended = Sandbox::calm().run(&["a", "--no-disk", "--sure"], "");
+    assert_eq!(ended.code, Some(65), "{ended:?}");
+    assert!(ended.stderr.contains("need a disk"), "{ended:?}");
+}
+
+#[test]
+fn stop_all_stops_nobody_while_a_member_has_no_disk() {
+    let stage = Stage::with(&ABC, |spec| match spec.short() {
+        "c" => spec.flag("--no-disk"),
+        _ => spec,
+    });
+    assert!(disk_line(&stage.cluster.node("a"), "c").ends_with(": none"));
+    for node in stage.cluster.nodes() {
+        let refused = node.ask("stop_all");
+        assert!(
+            refused.starts_with("error: there is no disk on c"),
+            "{refused}"
+        );
+    }
+    stage.check_all();
+}

@@ -1,0 +1,162 @@
+//! A planned stop loses nothing.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::random::dice;
+use super::stage::{ABC, Stage, files};
+use crate::support::sandbox::PROGRAM;
+
+/// Three nodes have stopped one after the other: c, b, and a as the last one.
+fn stopped_in_turn() -> Stage {
+    let stage = Stage::new();
+    assert!(stage.terminate(&["c"]));
+    stage.cluster.wait_serving();
+    stage.work();
+    stage.wait_safe("a");
+    assert!(stage.terminate(&["b"]));
+    assert!(stage.terminate(&["a"]));
+    stage
+}
+
+#[test]
+fn the_nodes_that_stopped_first_wait_for_the_last_one() {
+    let stage = stopped_in_turn();
+    stage.start(&["c", "b"]);
+    stage.wait_awaited("a");
+    stage.come_back(&["a"]);
+}
+
+#[test]
+fn the_last_node_may_be_forgotten_since_it_answered_nobody_while_it_was_alone() {
+    let stage = stopped_in_turn();
+    stage.start(&["c", "b"]);
+    stage.forget("a");
+    stage.cluster.wait_serving();
+    stage.check("b");
+}
+
+#[test]
+fn sigterm_to_one_node_after_the_other_without_a_pause_loses_nothing() {
+    let stage = Stage::new();
+    for name in ABC {
+        assert!(stage.terminate(&[name]), "{name}");
+    }
+    stage.come_back(&ABC);
+}
+
+/// Stops all nodes together, and checks that each comes back with its own share of the players.
+fn stop_together(stop: impl Fn(&Stage)) {
+    let stage = Stage::new();
+    stage.fill("resting", 600);
+    stage.work();
+    stop(&stage);
+    stage.come_back(&ABC);
+    let all = stage.export("a").len();
+    for name in ABC {
+        let line = stage.wait_logged(name, "back from disks");
+        assert!(line.contains("had written everything"), "{line}");
+        let log = stage.cluster.sandbox.log(name);
+        assert!(log.contains("has stopped together with the others"));
+        let (_, read) = line.split_once("has read ").expect("a number of servers");
+        let read: Option<usize> = read.split(' ').next().and_then(|it| it.parse().ok());
+        // A node has two thirds, and would have all after a handover. The import has gone through a, which may have more.
+        assert!(
+            name == "a" || read.is_some_and(|read| read < all * 9 / 10),
+            "{all} players: {line}"
+        );
+    }
+}
+
+#[test]
+fn sigterm_to_all_nodes_at_once_loses_nothing_and_moves_nothing() {
+    stop_together(|stage| assert!(stage.terminate(&ABC)));
+}
+
+#[test]
+fn stop_all_loses_nothing_and_moves_nothing() {
+    stop_together(Stage::stop_all);
+}
+
+#[test]
+fn a_power_cut_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_away() {
+    let (stage, mut dice) = (Stage::new(), dice());
+    stage.wait_safe("a");
+    let steps = ABC
+        .iter()
+        .flat_map(|name| [0, 1, 2, 3].map(|step| (*name, step)));
+    for (name, step) in steps.take(dice.between(1, 13) as usize) {
+        eprintln!("step {step} of {name}");
+        match step {
+            0 => {
+                stage.wait_on_disk();
+                assert!(stage.terminate(&[name]));
+            }
+            1 => stage.start(&[name]),
+            2 => stage.cluster.wait_serving(),
+            _ => stage.wait_safe(name),
+        }
+    }
+    stage.wait_acknowledged(dice.between(0, 10) as usize);
+    stage.cut_power_now();
+
+    let mut back = ABC.to_vec();
+    let away = back.remove(dice.between(0, 3) as usize);
+    eprintln!("{away} stays away");
+    stage.start(&back);
+    stage.go_on_without(away);
+    stage.check(back[0]);
+}
+
+#[test]
+fn a_node_that_leaves_for_good_empties_its_folder_and_nobody_waits_for_it() {
+    let stage = Stage::new();
+    stage.wait_on_disk();
+    let c = stage.cluster.take("c");
+    assert_eq!(c.last_words("leave"), "left");
+    assert!(c.wait_for_end().success());
+    let left = files(&stage.folder("c")).into_keys();
+    let records: Vec<_> = left
+        .filter(|path| path.extension().is_some_and(|it| it == "records"))
+        .collect();
+    assert!(records.is_empty(), "{records:?}");
+    stage.cluster.wait_serving();
+    stage.wait_safe("a");
+    stage.cut_power();
+    stage.start_as(
+        ["a", "b"]
+            .map(|name| stage.spec_among(name, &["a", "b"]))
+            .into(),
+    );
+    stage.check_all();
+}
+
+/// The program of the last release, if `tests/releases.rs` has built it and it has a disk. Otherwise today's program plays it.
+fn release_before() -> PathBuf {
+    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases/target/debug/statekeeper");
+    let says = |option: &str, text: &str| {
+        let ended = Command::new(&built).arg(option).output();
+        ended.is_ok_and(|ended| String::from_utf8_lossy(&ended.stdout).contains(text))
+    };
+    let last = include_str!("../../releases.txt").lines().next_back();
+    let (version, _) = last
+        .and_then(|line| line.split_once(' '))
+        .expect("a release");
+    match says("--version", version) && says("--help", "--no-disk") {
+        true => built,
+        false => PROGRAM.into(),
+    }
+}
+
+#[test]
+fn the_next_release_goes_on_from_the_folders_of_the_one_before() {
+    let before = release_before();
+    let stage = Stage::with(&ABC, move |spec| spec.program(&before));
+    stage.check("a");
+    stage.stop_all();
+    stage.start_as(
+        ABC.map(|name| stage.spec(name).program(Path::new(PROGRAM)))
+            .into(),
+    );
+    stage.check_all();
+}
