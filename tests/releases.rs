@@ -25,7 +25,7 @@ fn releases() -> Vec<(&'static str, &'static str)> {
 }
 
 /// The program of the release before.
-static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
+pub(crate) static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let today = PathBuf::from(PROGRAM);
     if at_depth(true, false, false) {
         return today;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::random::dice;
 use super::stage::{ABC, Stage, files};
+use crate::releases::BEFORE;
 use crate::support::sandbox::PROGRAM;
 
 /// Three nodes have stopped one after the other: c, b, and a as the last one.
@@ -131,19 +132,14 @@ fn a_node_that_leaves_for_good_empties_its_folder_and_nobody_waits_for_it() {
     stage.check_all();
 }
 
-/// The program of the last release, if `tests/releases.rs` has built it and it has a disk. Otherwise today's program plays it.
+/// The program of the release before, if that has disks. Otherwise today's program plays it.
 fn release_before() -> PathBuf {
-    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases/target/debug/statekeeper");
-    let says = |option: &str, text: &str| {
-        let ended = Command::new(&built).arg(option).output();
-        ended.is_ok_and(|ended| String::from_utf8_lossy(&ended.stdout).contains(text))
-    };
-    let last = include_str!("../../releases.txt").lines().next_back();
-    let (version, _) = last
-        .and_then(|line| line.split_once(' '))
-        .expect("a release");
-    match says("--version", version) && says("--help", "--no-disk") {
-        true => built,
+    let help = Command::new(&*BEFORE)
+        .arg("--help")
+        .output()
+        .expect("a program");
+    match String::from_utf8_lossy(&help.stdout).contains("--no-disk") {
+        true => BEFORE.clone(),
         false => PROGRAM.into(),
     }
 }
