@@ -196,17 +196,17 @@ fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
 
 #[test]
 fn a_server_that_has_moved_stays_deleted() {
-    check(MOVE_AND_DELETION, 122_202);
+    check(MOVE_AND_DELETION, 122_178);
 }
 
 #[test]
 fn a_server_that_moves_stands_the_loss_of_a_folder() {
-    check(MOVE_AND_LOSS, 122_377);
+    check(MOVE_AND_LOSS, 122_331);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 43_870);
+    check(MOVE_AND_FULL_DISK, 43_868);
 }
 
 #[test]

@@ -137,10 +137,10 @@ mod tests {
         let shared = "--lease 1000 --promise 1250 --backups 1 --on-possible-loss continue";
         let mut platform = Platform::default();
         let usual = in_force(&config, &platform);
-        assert_eq!(usual, format!("{shared} --no-guardian"));
+        assert_eq!(usual, format!("{shared} --no-guardian --no-disk"));
         config.connect = vec!["a".to_owned(), "b".to_owned()];
         config.idle = Duration::from_millis(5);
-        config.guardian = Some(Vec::new());
+        (config.guardian, platform.disk.is_on) = (Some(Vec::new()), true);
         (platform.begin_with, platform.zone) = (3, "east".to_owned());
         assert_eq!(
             in_force(&config, &platform),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::*;
 use crate::protocol::blob::Blob;
+use crate::protocol::disks::Folder;
 use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{Greeting, Role, Terms};
@@ -16,8 +17,10 @@ use crate::protocol::part::{Arrived, Leased, OpenLinks, Part, Settings};
 use crate::protocol::ring::Ring;
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
-use crate::protocol::types::{Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId};
-use crate::protocol::view::View;
+use crate::protocol::types::{
+    FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
+};
+use crate::protocol::view::{Recovery, View};
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -48,6 +51,10 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     site: Option<Site>,
     #[serde(default, skip_serializing_if = "is_default")]
+    folder: Option<FolderId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    off_disk: Vec<Kind>,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -60,6 +67,8 @@ fn zoned(name: &str) -> ZonedMember {
         hosts: Hosts::ALL,
         terms: Terms::default(),
         site: Some(Site::of("a machine", "a zone")),
+        folder: None,
+        off_disk: Vec::new(),
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }
@@ -72,6 +81,8 @@ struct ZonedView {
     members: Vec<ZonedMember>,
     leaving: Vec<NodeId>,
     terms: Terms,
+    #[serde(default, skip_serializing_if = "is_default")]
+    recovery: Option<Recovery>,
     #[serde(default, skip_serializing_if = "is_default")]
     counts_zones: bool,
 }
@@ -97,7 +108,7 @@ enum ToMembers {
         asked: Epoch,
     },
     _ViewWanted,
-    /// Says what the folder of the node has.
+    /// Says in which clusters the node has been.
     Greeting {
         serial: u64,
         role: Role,
@@ -113,7 +124,11 @@ enum ToMembers {
         #[serde(default, skip_serializing_if = "is_default")]
         listed: Option<Vec<NodeName>>,
         #[serde(default, skip_serializing_if = "is_default")]
-        folder: Vec<(ClusterId, Epoch)>,
+        folder: Option<Box<Folder>>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        unawaited: Vec<NodeId>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        former: Vec<(ClusterId, Epoch)>,
     },
     _Join,
     _Refused,
@@ -151,6 +166,7 @@ fn a_node_may_have_several_addresses_and_a_zone_and_an_old_node_passes_them_on()
             members: vec![zoned("a@h"), zoned("b@h")],
             leaving: vec![id("b@h")],
             terms: Terms::default(),
+            recovery: None,
             counts_zones: true,
         },
         asked: Epoch(2),
@@ -175,7 +191,7 @@ fn nobody_adds_so_much_to_a_member_that_views_become_too_long() {
 }
 
 #[test]
-fn a_node_may_say_what_its_folder_has() {
+fn a_node_may_say_in_which_clusters_it_has_been() {
     let old = Greeting {
         folder: None,
         unawaited: Vec::new(),
@@ -193,14 +209,14 @@ fn a_node_may_say_what_its_folder_has() {
         listed: None,
     };
     let old = members::Msg::Greeting(Box::new(old));
-    let ToMembers::Greeting { mut folder, .. } = read(&old) else {
+    let ToMembers::Greeting { mut former, .. } = read(&old) else {
         panic!("a greeting");
     };
-    assert_eq!(folder, []);
-    folder.push((ClusterId(1), Epoch(3)));
+    assert_eq!(former, []);
+    former.push((ClusterId(1), Epoch(3)));
     let mut new: ToMembers = read(&old);
-    if let ToMembers::Greeting { folder: has, .. } = &mut new {
-        *has = folder;
+    if let ToMembers::Greeting { former: has, .. } = &mut new {
+        *has = former;
     }
     assert_eq!(read::<_, members::Msg>(&new), old);
 }
