@@ -10,6 +10,7 @@ pub struct Reward(pub i64, pub ReplyTo<i64>);
 
 impl GenServer for Player {
     const NAME: &'static str = "player";
+    const ON_DISK: bool = false;
     type State = i64;
     type Call = Reward;
 

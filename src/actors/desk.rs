@@ -137,8 +137,10 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
 fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
     let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
     let mut text = format!("back from disks in epoch {}", restored.epoch);
-    if !restored.disks.is_empty() {
-        text += &format!(": from {}", names(&restored.disks));
+    let is_missing = |id: &NodeId| restored.missing.iter().any(|it| it.name == id.name);
+    let from = Vec::from_iter(restored.disks.iter().filter(|id| !is_missing(id)).cloned());
+    if !from.is_empty() {
+        text += &format!(": from {}", names(&from));
     }
     if !restored.missing.is_empty() {
         text += &format!("; without {}", names(&restored.missing));

@@ -100,6 +100,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         return None;
     }
     let why = match now.status {
+        Status::Suspended if now.waiting_for.is_empty() => "it waits for its lease, or for the disks after a start of all".to_owned(),
         Status::Suspended => format!(
             "it has no majority, and waits for {}",
             names(&now.waiting_for)

@@ -74,6 +74,10 @@ impl Lease {
         self.until.store(until.0, SeqCst);
     }
 
+    pub(crate) fn end(&self) {
+        self.until.store(0, SeqCst);
+    }
+
     fn is_of(&self, cluster: ClusterId, epoch: Epoch) -> bool {
         self.cluster.load(SeqCst) == cluster.0 && self.epoch.load(SeqCst) == epoch.0
     }

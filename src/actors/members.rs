@@ -30,6 +30,7 @@ use super::messages::{CommandPort, ToMembers, ToPart};
 use super::places::Places;
 use super::shared::Shared;
 use super::terms;
+use super::writer::Order;
 
 /// The actor.
 pub(crate) struct MembersActor {
@@ -380,6 +381,9 @@ impl MembersActor {
                         "founds a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
                 }
                 Effect::Left => {
+                    if let (Some(writer), Some(note)) = (self.shared.writer(), s.machine.note()) {
+                        writer.order(Order::LastNote(Box::new(note.clone())));
+                    }
                     let view = s.machine.view();
                     let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
                     if is_last && self.shared.writer().is_none() {

@@ -55,7 +55,7 @@ mod server_slot;
 mod servers;
 pub(crate) mod shared;
 pub(crate) mod solo;
-mod sure;
+pub(crate) mod sure;
 pub(crate) mod terms;
 mod turns;
 pub(crate) mod writer;

@@ -19,7 +19,7 @@ use super::shared::Shared;
 ///
 /// # Errors
 /// The call must not be made.
-pub(super) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
+pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
     let standings = shared.standings.borrow();
     let (epoch, standings) = &*standings;
     let names = |is_it: fn(&Standing) -> bool| -> Vec<NodeName> {
@@ -51,7 +51,7 @@ pub(super) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
 }
 
 /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
-pub(super) fn wait(
+pub(crate) fn wait(
     shared: &Shared,
     since: Epoch,
     patience: Duration,

@@ -37,7 +37,9 @@ pub(crate) enum Order {
         sets_aside: bool,
     },
     Cut(Box<Cut>),
-    /// Ends the thread. The answer says whether the disk is as it should be.
+    /// The note for the last cut. A slow disk may not have got a cut in the last view.
+    LastNote(Box<Note>),
+    /// Ends the thread. The answer says whether the disk has taken the last cut, if there was one to write.
     End(Last, oneshot::Sender<bool>),
 }
 
@@ -46,10 +48,8 @@ pub(crate) enum Order {
 pub(crate) enum Last {
     /// It writes all that has changed, and closes the store.
     Close,
-    /// It does the same, and sets the records aside: the node has left its cluster, and could not hand them over.
+    /// It does the same, and sets the records aside: the node has left its cluster. The disks of the others may not have them yet.
     SetAside,
-    /// It deletes the records, which other nodes have now.
-    Delete,
     /// It writes nothing more.
     Nothing,
 }
@@ -171,6 +171,12 @@ impl Thread {
                     self.to_clear = Some((note, sets_aside || was_to_be));
                     continue;
                 }
+                Order::LastNote(note) => {
+                    self.last_cut
+                        .iter_mut()
+                        .for_each(|cut| cut.note.clone_from(&note));
+                    continue;
+                }
                 Order::Read => ToDisks::Loaded(self.load()),
                 Order::Cut(cut) => {
                     let written = self.cut(&cut);
@@ -219,7 +225,7 @@ impl Thread {
         }
     }
 
-    /// Writes a cut. None if the parts are in another life, or have ended.
+    /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
     fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
         self.play_faults()?;
         self.clear()?;
@@ -230,7 +236,7 @@ impl Thread {
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.rewrite = Some(Rewrite::begin(cut.number, is_urgent));
             self.note.off_disk.clone_from(&cut.note.off_disk);
-            // The old files have the last note, too.
+            // The note must be written again, since it goes with the old files.
             self.has_records = true;
         }
         let Some(ends) = self.copy(cut)? else {
@@ -310,7 +316,7 @@ impl Thread {
         };
         if let Some(aside) = self.store.clear(sets_aside)? {
             let aside = aside.display();
-            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}; remove that if nothing is missing");
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}; you need them only if servers are missing");
         }
         self.to_clear = Some((note.clone(), false));
         self.unwritten.clear();
@@ -348,7 +354,6 @@ impl Thread {
         let ended = match last {
             _ if self.gauges.is_off.load(Relaxed) => Ok(()),
             Last::Nothing => Ok(()),
-            Last::Delete => self.store.clear(false).map(drop),
             Last::Close => self.close(),
             Last::SetAside => self.close().and(self.set_aside()),
         };
@@ -363,18 +368,21 @@ impl Thread {
         let Some(mut cut) = self.last_cut.take() else {
             return Ok(());
         };
-        cut.number += 1;
         cut.note.changes = cut.note.changes.max(self.note.changes);
-        match self.cut(&cut)? {
-            Some(_) => self.store.close(),
-            None => Ok(()),
+        // The first try may find that the second one must write everything.
+        for _ in 0..2 {
+            cut.number += 1;
+            if self.cut(&cut)?.is_some() {
+                return self.store.close();
+            }
         }
+        Ok(())
     }
 
     fn set_aside(&mut self) -> Result<(), Error> {
         if let Some(aside) = self.store.clear(self.note.changes > 0)? {
             let aside = aside.display();
-            warn!(target: TARGET, node = %self.node, "this node has left for good, and no other one has taken its records: they are set aside in {aside}");
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays");
         }
         Ok(())
     }

@@ -50,11 +50,20 @@ impl Place {
     /// # Errors
     /// A running node of the same name has the folder, a later release has written it, or the system refuses.
     pub(crate) fn take(data: &Path, node: &NodeName) -> Result<Self, Error> {
+        Self::take_one_of(FOLDERS_MAX, data, node)
+    }
+
+    /// The same for a node that has the only copy of its servers. It must not begin empty because its predecessor still runs.
+    pub(crate) fn take_first(data: &Path, node: &NodeName) -> Result<Self, Error> {
+        Self::take_one_of(1, data, node)
+    }
+
+    fn take_one_of(count: usize, data: &Path, node: &NodeName) -> Result<Self, Error> {
         let dir = |number| match number {
             1 => data.join(format!("{}.disk", node.short())),
             _ => data.join(format!("{}~{number}.disk", node.short())),
         };
-        let mut dirs: Vec<PathBuf> = (1..=FOLDERS_MAX).map(dir).collect();
+        let mut dirs: Vec<PathBuf> = (1..=count).map(dir).collect();
         dirs.sort_by_cached_key(|dir| (!dir.exists(), Reverse(last_written(dir))));
         let is_ours = |dir: &&PathBuf| {
             let label = Label::read(dir).ok().flatten();

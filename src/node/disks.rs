@@ -6,9 +6,10 @@ use tokio::time::timeout;
 
 use super::Node;
 use crate::actors::messages::{ToDisks, ToMembers};
+use crate::actors::sure;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::DiskInfo;
-use crate::protocol::disks::{Input, Standing};
+use crate::protocol::disks::{GIVEN_UP_AFTER, Input, Standing};
 use crate::protocol::members::Status;
 use crate::protocol::types::NodeName;
 
@@ -68,6 +69,17 @@ impl Node {
     /// # Errors
     /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotWritten`]: all have stopped.
     pub async fn stop_all(&self) -> Result<(), DiskError> {
+        // A disk may have failed a moment ago. After this round it has written, or is given up.
+        if let Ok(epoch) = sure::begin(&self.shared)
+            && matches!(self.view().status, Status::Serving | Status::Syncing)
+        {
+            let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
+            let mut standings = self.shared.standings.subscribe();
+            if sure::wait(&self.shared, epoch, patience).await.is_err() {
+                let told = standings.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
+                let _ = timeout(Duration::from_secs(1), told).await;
+            }
+        }
         let disks = self.disks();
         let names = |is_it: fn(&DiskInfo) -> bool| -> Vec<NodeName> {
             let named = disks.iter().filter(|disk| is_it(disk));

@@ -56,7 +56,11 @@ impl Disk {
                 Limit::MIN.0
             )));
         }
-        let mut store = Store::new(Place::take(data, node).map_err(refused)?, self.limit);
+        let place = match purpose {
+            Purpose::Solo => Place::take_first(data, node),
+            Purpose::Member | Purpose::Anew => Place::take(data, node),
+        };
+        let mut store = Store::new(place.map_err(refused)?, self.limit);
         if self.plays_power_cuts {
             store.play_power_cuts();
         }

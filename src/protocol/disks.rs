@@ -152,7 +152,12 @@ impl Disks {
         {
             rounds.on_ordered();
         }
-        self.stop.drive(now, view, rounds, out);
+        // The last member may hand over to a node that is about to join.
+        let is_given_up = self.cuts.as_ref().is_some_and(Cuts::is_given_up);
+        let all_work =
+            view.has_folders() && !is_given_up && rounds.disks().all(|it| !it.is_given_up);
+        self.stop
+            .drive(now, all_work && view.members.len() > 1, view, rounds, out);
         if self
             .unknown
             .is_some_and(|epoch| self.all(now, |it| it.noted >= epoch))

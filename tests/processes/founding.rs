@@ -112,7 +112,8 @@ fn restart_two_of_three(cluster: &Cluster, end: impl Fn(&Node) + Sync) {
 fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
-    cluster.add_all(names.map(|name| on_own_machine(&cluster, name, &names)));
+    // With disks, the player would move at each return from them, and could lose its last second with b and c.
+    cluster.add_all(names.map(|name| on_own_machine(&cluster, name, &names).flag("--no-disk")));
     restart_two_of_three(&cluster, Node::kill9);
 }
 

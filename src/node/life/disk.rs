@@ -43,7 +43,7 @@ pub(super) async fn announce(shared: &Shared) {
     let _ = endings.wait_for(|it| *it == Some(Ending::HandsOver)).await;
 }
 
-/// Writes the last cut of a node that nobody reaches any more, or empties the folder of one that has left for good. Returns why the
+/// Writes the last cut of a node that nobody reaches any more, and sets the records aside if it has left for good. Returns why the
 /// node has stopped: a leave has failed if neither this disk nor another node has everything.
 pub(super) async fn close(
     shared: &Shared,
@@ -54,13 +54,14 @@ pub(super) async fn close(
     let Some(writer) = shared.writer() else {
         return why;
     };
+    // A node that serves alone has no other end of its lease, and must answer nothing after its last cut.
+    shared.lease.end();
     let has_heirs = shared.info.borrow().members.len() > 1
         && !shared.standings.borrow().1.is_empty()
         && !stop_together(shared);
     let is_handed_over = has_heirs && why == Stopped::Left(Ok(()));
     let last = match why {
         Stopped::Failed(_) => Last::Nothing,
-        Stopped::Left(_) if for_good && is_handed_over => Last::Delete,
         Stopped::Left(_) if for_good => Last::SetAside,
         Stopped::Left(_) => Last::Close,
     };

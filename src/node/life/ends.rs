@@ -40,6 +40,7 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
         .map(NodeName::as_str)
         .collect();
     let others = others.join(", ");
+    let waits_for_folders = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
     match why {
         // The reason is in the log.
         Stopped::Failed(_) => {}
@@ -47,7 +48,9 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
             info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
         }
         Stopped::Left(Err(_)) if stop_together(shared) => {}
-        Stopped::Left(Ok(())) if others.is_empty() => {
+        // The disk has told what went wrong.
+        Stopped::Left(Err(_)) if others.is_empty() && shared.writer().is_some() => {}
+        Stopped::Left(Ok(())) if others.is_empty() || waits_for_folders => {
             info!(target: TARGET, %node, "this node has left; no other one was there to hand over to");
         }
         Stopped::Left(Ok(())) => {

@@ -3,8 +3,8 @@
 //! Rule: **Stop of all** (disks).
 //!
 //! If all members handed over, the last ones would need the memory for everything. So a node first says that it stops, and waits for
-//! [`TOGETHER`]. If all members have folders and say the same, nobody hands over, and each writes its last cut. An operator can order
-//! that on any member.
+//! [`TOGETHER`]. If all members have disks that work, and say the same, nobody hands over, and each writes its last cut. An operator
+//! can order that on any member.
 //!
 //! [`Stop`] owns how far the end of this node is. It reads what the members have said.
 
@@ -49,6 +49,7 @@ impl Stop {
     pub(super) fn drive(
         &mut self,
         now: Millis,
+        could_stop_together: bool,
         view: &View,
         rounds: &Rounds,
         out: &mut Vec<Effect>,
@@ -56,7 +57,7 @@ impl Stop {
         self.is_ordered |= rounds.disks().any(|it| it.stops_all);
         let ending = match self.since.map(|since| now - since) {
             None => self.is_ordered.then_some(Ending::Ordered),
-            Some(waited) => self.ending_after(waited, view, rounds),
+            Some(waited) => self.ending_after(waited, could_stop_together, view, rounds),
         };
         if ending > self.told {
             // A member that has begun to hand over a moment ago hears of this, and stops as well.
@@ -66,13 +67,17 @@ impl Stop {
         }
     }
 
-    fn ending_after(&self, waited: Millis, view: &View, rounds: &Rounds) -> Option<Ending> {
+    fn ending_after(
+        &self,
+        waited: Millis,
+        could_stop_together: bool,
+        view: &View,
+        rounds: &Rounds,
+    ) -> Option<Ending> {
         let all_stop = rounds.disks().all(|it| it.is_stopping);
         if self.is_ordered {
             return (all_stop || waited >= ORDERED_MAX).then_some(Ending::Together);
         }
-        // The last member may hand over to a node that is about to join.
-        let could_stop_together = view.has_folders() && view.members.len() > 1;
         match could_stop_together {
             true if all_stop => Some(Ending::Together),
             true if waited < TOGETHER && !view.waits() => None,

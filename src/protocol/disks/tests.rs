@@ -190,6 +190,18 @@ fn members_stop_together_if_all_are_told_within_a_second() {
 }
 
 #[test]
+fn members_hand_over_if_a_disk_is_given_up() {
+    let mut three = Three::new();
+    three.hanging = vec![2];
+    three.pass(GIVEN_UP_AFTER + Millis(1_000));
+    (0..3).for_each(|node| three.give(node, Input::Stopping));
+    three.pass(Millis(300));
+    for effects in &three.effects {
+        assert_eq!(*effects, [Effect::End(Ending::HandsOver)]);
+    }
+}
+
+#[test]
 fn an_order_to_stop_reaches_all_members() {
     let mut three = Three::new();
     three.give(1, Input::StopAll);

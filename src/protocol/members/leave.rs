@@ -55,7 +55,7 @@ impl Leave {
     /// Whether this node goes now: its leave needs no further agreement, or cannot have one.
     pub(super) fn poll(&mut self, facts: &Facts, prospects: &Prospects) -> bool {
         let (view, now) = (&facts.view, facts.now);
-        // No copies move in a view that waits for folders. The folder of this node keeps what it has.
+        // No copies move in a view that waits for folders. What this node has stays in its folder.
         if view.waits() {
             return true;
         }

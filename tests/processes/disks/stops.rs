@@ -110,17 +110,14 @@ fn a_power_cut_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_
 }
 
 #[test]
-fn a_node_that_leaves_for_good_empties_its_folder_and_nobody_waits_for_it() {
+fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() {
     let stage = Stage::new();
     stage.wait_on_disk();
     let c = stage.cluster.take("c");
     assert_eq!(c.last_words("leave"), "left");
     assert!(c.wait_for_end().success());
-    let left = files(&stage.folder("c")).into_keys();
-    let records: Vec<_> = left
-        .filter(|path| path.extension().is_some_and(|it| it == "records"))
-        .collect();
-    assert!(records.is_empty(), "{records:?}");
+    assert!(!stage.folder("c").join("records").exists());
+    assert!(!files(&stage.folder("c").join("aside-1")).is_empty());
     stage.cluster.wait_serving();
     stage.wait_safe("a");
     stage.cut_power();
@@ -155,4 +152,17 @@ fn the_next_release_goes_on_from_the_folders_of_the_one_before() {
             .into(),
     );
     stage.check_all();
+}
+
+#[test]
+fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.break_disk("b", "full");
+    let refused = stage.cluster.node("a").ask("stop_all");
+    assert!(
+        refused.starts_with("error: the disk takes nothing on b"),
+        "{refused}"
+    );
+    stage.check("b");
 }

@@ -1,7 +1,7 @@
 //! Drives the rules of the disks, and carries out what `restore.rs` decides.
 
 use super::Members;
-use crate::protocol::disks::{self, Ending};
+use crate::protocol::disks::{self, Ending, Folder, Note};
 use crate::protocol::members::admission::twin_of;
 use crate::protocol::members::interface::{Effect, Wait};
 use crate::protocol::members::messages::Role;
@@ -25,6 +25,14 @@ impl Members {
         }
         waits.sort_by(|a, b| a.0.cmp(&b.0));
         waits
+    }
+
+    /// The note for the next cut. None unless the folder follows the memory of this life.
+    pub fn note(&self) -> Option<&Note> {
+        self.disks
+            .folder()
+            .filter(|it| it.has_memory)
+            .map(Folder::note)
     }
 
     /// Lets the rules of the disks act, and tells the members what they must know at once.
@@ -94,7 +102,8 @@ impl Members {
         (lives.collect(), dead.cloned().collect())
     }
 
-    /// Whether the other disks have all that the folder of a newcomer may have. None while that is to come.
+    /// Whether the other disks have all that the folder of a newcomer may have, so that it need not set its records aside. None while
+    /// that is to come.
     pub(super) fn may_empty_folder(&self, newcomer: &NodeId) -> Option<bool> {
         let folder = self.greetings.of(newcomer).map(|it| it.folder.as_ref());
         match folder.is_some_and(|it| it.is_none_or(|it| !it.found.has_records)) {
