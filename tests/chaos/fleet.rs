@@ -79,6 +79,11 @@ impl Fleet {
     pub(crate) fn boot(&self) -> Result<(), String> {
         let names = names(self.plan.nodes);
         names.iter().for_each(|name| self.start(name));
+        // If the first one did not listen yet, the others would form a cluster without it.
+        let first = self.node(&names[0])?;
+        self.within("the first node runs", || {
+            first.view_within(GLANCE).is_some()
+        })?;
         for name in &names[1..] {
             self.connect(name)?;
         }

@@ -63,14 +63,15 @@ async fn nodes_that_leave_one_after_the_other_lose_nothing() -> Res {
 }
 
 #[tokio::test]
-async fn a_node_that_leaves_for_good_empties_its_folder() -> Res {
+async fn a_node_that_leaves_for_good_sets_its_records_aside() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
     cluster.node(2).wait_safe(PATIENCE).await?;
     let folder = data.join("node2.disk");
     assert!(!records_in(&folder).is_empty());
     cluster.node(2).leave_for_good().await?;
-    assert!(records_in(&folder).is_empty());
+    assert!(!folder.join("records").exists());
+    assert!(!records_in(&folder.join("aside-1")).is_empty());
     add_to_all::<Counter>(&cluster.node(0), 0, 1).await
 }
 

@@ -80,7 +80,13 @@ fn a_guardian_that_is_lost_is_replaced_and_its_successor_knows_the_will() {
         let log = cluster.sandbox.log("a");
         log.contains("another one has taken its place")
     });
-    assert_ne!(a.guardian(), first);
+    let successor = a.guardian();
+    assert_ne!(successor, first);
+    // A guardian that has not seen its parent yet takes no will from it.
+    wait_until("the successor reads its input", || {
+        let waits_in = std::fs::read_to_string(format!("/proc/{successor}/wchan"));
+        waits_in.is_ok_and(|function| function.contains("pipe"))
+    });
     cluster.kill9("a");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
 }
