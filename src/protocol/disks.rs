@@ -152,12 +152,8 @@ impl Disks {
         {
             rounds.on_ordered();
         }
-        // The last member may hand over to a node that is about to join.
         let is_given_up = self.cuts.as_ref().is_some_and(Cuts::is_given_up);
-        let all_work =
-            view.has_folders() && !is_given_up && rounds.disks().all(|it| !it.is_given_up);
-        self.stop
-            .drive(now, all_work && view.members.len() > 1, view, rounds, out);
+        self.stop.drive(now, view, is_given_up, rounds, out);
         if self
             .unknown
             .is_some_and(|epoch| self.all(now, |it| it.noted >= epoch))
@@ -215,8 +211,7 @@ impl Disks {
     /// Whether the disks have all copies of the installed `view`, so that a newcomer may empty its folder. None while that is to come.
     /// It never comes if too many disks are given up.
     pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
-        let own = self.cuts.as_ref().filter(|cuts| cuts.is_attached());
-        let own = own.map(|_| self.own_progress(now));
+        let own = self.attached_progress(now);
         let (given_up, working): (Vec<&Progress>, _) = self
             .rounds
             .disks()
@@ -231,8 +226,7 @@ impl Disks {
 
     /// How far the disks of the members are, that of the node `me` included. Empty if no member has a folder.
     pub fn standings(&self, now: Millis, me: &NodeId, epoch: Epoch) -> Vec<Standing> {
-        let own = self.cuts.as_ref().filter(|cuts| cuts.is_attached());
-        let own = (me, own.map(|_| (self.own_progress(now), now)));
+        let own = (me, self.attached_progress(now).map(|it| (it, now)));
         let all = self.rounds.members().chain([own]);
         let standing = |(id, heard): (&NodeId, Option<(Progress, Millis)>)| Standing {
             node: id.name.clone(),
@@ -258,6 +252,12 @@ impl Disks {
         let own = self.cuts.as_ref().map(|_| self.own_progress(now));
         let mut all = self.rounds.disks().chain(&own);
         all.all(|it| it.is_given_up || is_far(it))
+    }
+
+    /// The progress of this node's disk, if that follows the memory of this life.
+    fn attached_progress(&self, now: Millis) -> Option<Progress> {
+        let is_attached = self.cuts.as_ref().is_some_and(Cuts::is_attached);
+        is_attached.then(|| self.own_progress(now))
     }
 
     fn own_progress(&self, now: Millis) -> Progress {

@@ -117,6 +117,11 @@ impl Rounds {
         with_folder.map(|peer| &peer.heard.0)
     }
 
+    /// How many disks of the other members are given up.
+    pub(super) fn given_up(&self) -> usize {
+        self.disks().filter(|it| it.is_given_up).count()
+    }
+
     /// The other members. Each that has a folder comes with what it has said last, and when.
     pub(super) fn members(&self) -> impl Iterator<Item = (&NodeId, Option<(Progress, Millis)>)> {
         let peers = self.peers.iter();

@@ -67,8 +67,7 @@ impl Settling {
         if planted.has(Defect::RemovedAtOnce) {
             cuts.release(u64::MAX);
         }
-        let given_up = rounds.disks().filter(|it| it.is_given_up).count();
-        let given_up = given_up + usize::from(cuts.is_given_up());
+        let given_up = rounds.given_up() + usize::from(cuts.is_given_up());
         if !self.is_synced || given_up as u64 > view.terms.backups {
             return;
         }

@@ -46,18 +46,19 @@ impl Stop {
         self.is_ordered
     }
 
+    /// Tells the driver how this node ends, when that is decided. `is_given_up`: whether this node's own disk is.
     pub(super) fn drive(
         &mut self,
         now: Millis,
-        could_stop_together: bool,
         view: &View,
+        is_given_up: bool,
         rounds: &Rounds,
         out: &mut Vec<Effect>,
     ) {
         self.is_ordered |= rounds.disks().any(|it| it.stops_all);
         let ending = match self.since.map(|since| now - since) {
             None => self.is_ordered.then_some(Ending::Ordered),
-            Some(waited) => self.ending_after(waited, could_stop_together, view, rounds),
+            Some(waited) => self.ending_after(waited, view, is_given_up, rounds),
         };
         if ending > self.told {
             // A member that has begun to hand over a moment ago hears of this, and stops as well.
@@ -70,14 +71,17 @@ impl Stop {
     fn ending_after(
         &self,
         waited: Millis,
-        could_stop_together: bool,
         view: &View,
+        is_given_up: bool,
         rounds: &Rounds,
     ) -> Option<Ending> {
         let all_stop = rounds.disks().all(|it| it.is_stopping);
         if self.is_ordered {
             return (all_stop || waited >= ORDERED_MAX).then_some(Ending::Together);
         }
+        let all_work = view.has_folders() && !is_given_up && rounds.given_up() == 0;
+        // The last member may hand over to a node that is about to join.
+        let could_stop_together = all_work && view.members.len() > 1;
         match could_stop_together {
             true if all_stop => Some(Ending::Together),
             true if waited < TOGETHER && !view.waits() => None,

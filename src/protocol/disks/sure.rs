@@ -55,7 +55,7 @@ impl Sure {
         let restored = view.restored().map(|restored| restored.epoch);
         let is_unbroken =
             !view.waits() && view.lost_at().max(restored.unwrap_or_default()) <= since;
-        let all_work = view.has_folders() && rounds.disks().all(|it| !it.is_given_up);
+        let all_work = view.has_folders() && rounds.given_up() == 0;
         let cuts = cuts.filter(|cuts| cuts.is_attached() && !cuts.is_given_up());
         let Some(cuts) = cuts.filter(|_| is_unbroken && all_work) else {
             return self.fail(out);
