@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use smallvec::SmallVec;
 
-use super::prefetch::{PREFETCHED, prefetch};
+use super::prefetch::{PREFETCHED, prefetch_states};
 use super::slot::Slot;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::store::table::Table;
@@ -214,7 +214,7 @@ impl Changes {
                 let next = marked.iter().rev().take(PREFETCHED);
                 let places: SmallVec<[usize; PREFETCHED]> =
                     next.filter_map(|hash| table.guess_by_hash(*hash)).collect();
-                prefetch(table, &places);
+                prefetch_states(table, &places);
             }
             let Some(hash) = marked.pop_if(|_| !to.is_full()) else {
                 return;
@@ -248,7 +248,7 @@ impl Changes {
         while place < table.places().min(from + AT_ONCE) && self.cut.steps > 0 && !to.is_full() {
             if place % PREFETCHED == 0 {
                 let places: SmallVec<[usize; PREFETCHED]> = (place..place + PREFETCHED).collect();
-                prefetch(table, &places);
+                prefetch_states(table, &places);
             }
             let mut steps = 1;
             if let Some((key, slot)) = table.content_at(place) {

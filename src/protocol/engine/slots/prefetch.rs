@@ -25,13 +25,7 @@ pub(super) fn prefetch_keys<'a>(table: &Table<Slot>, keys: impl Iterator<Item = 
 /// Reads a little of every cache line that the slots in these places have: first one line of each slot, then the next line of
 /// each. The fewer instructions there are between two reads, the more reads the processor has under way.
 pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
-    let mut slots = SmallVec::<[&Content<Slot>; PREFETCHED]>::new();
-    slots.extend(places.iter().filter_map(|place| table.content_at(*place)));
-    for (name, slot) in &slots {
-        // Reads the variant without a branch, which the processor would mispredict half of the time.
-        black_box((name.kind(), discriminant(slot)));
-    }
-    for (_, slot) in &slots {
+    for (_, slot) in &first_lines(table, places) {
         match slot {
             Slot::Rec(rec) => {
                 black_box((rec.ver, rec.stamp, rec.data.first()));
@@ -51,6 +45,28 @@ pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
             }
         }
     }
+}
+
+/// The same for a cut, which needs only the versions and the states.
+pub(super) fn prefetch_states(table: &Table<Slot>, places: &[usize]) {
+    for (_, slot) in &first_lines(table, places) {
+        black_box((slot.version(), slot.data().first()));
+    }
+}
+
+/// Reads the first cache line of the slots in these places, and returns them.
+#[inline(always)]
+fn first_lines<'a>(
+    table: &'a Table<Slot>,
+    places: &[usize],
+) -> SmallVec<[&'a Content<Slot>; PREFETCHED]> {
+    let mut slots = SmallVec::<[&Content<Slot>; PREFETCHED]>::new();
+    slots.extend(places.iter().filter_map(|place| table.content_at(*place)));
+    for (name, slot) in &slots {
+        // Reads the variant without a branch, which the processor would mispredict half of the time.
+        black_box((name.kind(), discriminant(slot)));
+    }
+    slots
 }
 
 #[cfg(test)]
