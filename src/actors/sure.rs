@@ -15,38 +15,47 @@ use crate::protocol::types::{Epoch, NodeName};
 use super::messages::{ToDisks, ToMembers};
 use super::shared::Shared;
 
+/// Checks that each member has a disk, and that none is given up.
+pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
+    let names = |is_it: fn(&Standing) -> bool| -> Vec<NodeName> {
+        let standings = shared.standings.borrow();
+        let named = standings.1.iter().filter(|standing| is_it(standing));
+        named.map(|standing| standing.node.clone()).collect()
+    };
+    let (without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
+    if !without.is_empty() {
+        Err(DiskError::NoDisk(without))
+    } else if shared.writer().is_none() {
+        // There are no standings if no member has a disk, or this node is no member yet.
+        let mut members = shared.info.borrow().members.clone();
+        members.extend(members.is_empty().then(|| shared.name.clone()));
+        Err(DiskError::NoDisk(members))
+    } else if !given_up.is_empty() {
+        Err(DiskError::GivenUp(given_up))
+    } else {
+        Ok(())
+    }
+}
+
 /// Checks that all disks can take an answer, before its call is made. Returns the epoch of that moment.
 ///
 /// # Errors
 /// The call must not be made.
 pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
-    let standings = shared.standings.borrow();
-    let (epoch, standings) = &*standings;
-    let names = |is_it: fn(&Standing) -> bool| -> Vec<NodeName> {
-        let named = standings.iter().filter(|standing| is_it(standing));
-        named.map(|standing| standing.node.clone()).collect()
-    };
-    let (mut without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
-    if shared.writer().is_none() && without.is_empty() {
-        without.push(shared.name.clone());
-    }
-    if !without.is_empty() {
-        let why = DiskError::NoDisk(without);
-        return Err(CallError::Failed(format!(
-            "its answer must be on disk, and {why}"
-        )));
-    }
-    if !given_up.is_empty() {
-        for node in &given_up {
-            unlinked::note_wait(shared.name.as_str(), node.as_str(), Why::DiskGivenUp);
+    check_disks(shared).map_err(|why| match why {
+        DiskError::GivenUp(nodes) => {
+            for node in &nodes {
+                unlinked::note_wait(shared.name.as_str(), node.as_str(), Why::DiskGivenUp);
+            }
+            CallError::Suspended(nodes)
         }
-        return Err(CallError::Suspended(given_up));
-    }
-    match standings.is_empty() {
-        true => Err(CallError::Suspended(
+        why => CallError::Failed(format!("its answer must be on disk, and {why}")),
+    })?;
+    match &*shared.standings.borrow() {
+        (epoch, standings) if !standings.is_empty() => Ok(*epoch),
+        _ => Err(CallError::Suspended(
             shared.info.borrow().waiting_for.clone(),
         )),
-        false => Ok(*epoch),
     }
 }
 

@@ -11,7 +11,6 @@ use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::DiskInfo;
 use crate::protocol::disks::{GIVEN_UP_AFTER, Input, Standing};
 use crate::protocol::members::Status;
-use crate::protocol::types::NodeName;
 
 impl Node {
     /// How far the [disk](super::NodeBuilder::disk) of each member is, sorted by name. Empty if no member has one, and while this node
@@ -80,19 +79,7 @@ impl Node {
                 let _ = timeout(Duration::from_secs(1), told).await;
             }
         }
-        let disks = self.disks();
-        let names = |is_it: fn(&DiskInfo) -> bool| -> Vec<NodeName> {
-            let named = disks.iter().filter(|disk| is_it(disk));
-            named.map(|disk| disk.node.clone()).collect()
-        };
-        let (without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
-        if !without.is_empty() {
-            return Err(DiskError::NoDisk(without));
-        } else if self.shared.writer().is_none() {
-            return Err(DiskError::NoDisk(self.view().members));
-        } else if !given_up.is_empty() {
-            return Err(DiskError::GivenUp(given_up));
-        }
+        sure::check_disks(&self.shared)?;
         let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));
         self.shared.members.push(order);
         match self.life.departed().await {
