@@ -28,7 +28,7 @@ use statekeeper::protocol::defect::Planted;
 
 use crate::support::depth::at_depth;
 use search::{Order, search};
-use world::Step;
+use world::{Mishap, Step};
 
 /// How many states of a search `TEST_DEPTH=quick` looks at.
 const FIRST: usize = 1_000;
@@ -127,6 +127,22 @@ const LOSSES: Config = Config {
 const OLD_COPY: Config = Config {
     has_copies: true,
     ..LOSSES
+};
+/// The disk of a is full, and b stops. Both folders miss the view in which x changes.
+const GONE_ON: Config = Config {
+    mishaps: 3,
+    opening: &[
+        Step::Mishap(Mishap::FillDisk(0)),
+        Step::Mishap(Mishap::Kill(1)),
+        Step::VoteOutTheDead,
+        Step::Barrier,
+        Step::Change(0),
+        Step::WriteAll,
+        Step::Mishap(Mishap::PowerCut),
+    ],
+    fills: true,
+    has_patience: true,
+    ..KILLS
 };
 const SURE: Config = Config {
     is_sure: true,

@@ -227,6 +227,14 @@ impl Thread {
 
     /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
     fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
+        let written = self.try_cut(cut);
+        if !matches!(written, Ok(None)) {
+            self.store.note_refusal(written.is_err());
+        }
+        written
+    }
+
+    fn try_cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
         self.play_faults()?;
         self.clear()?;
         self.write_unwritten()?;

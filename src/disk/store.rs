@@ -34,6 +34,8 @@ pub(crate) struct Store {
     rewritten: u64,
     /// Whether the files may lack batches that were written. Only a rewrite heals this.
     has_lost: bool,
+    /// What [`note_refusal`](Self::note_refusal) has brought to the disk.
+    has_refused: bool,
     /// For tests: what was written and not synced. It ends with the store, as in a power cut.
     unsynced: Option<Vec<u8>>,
 }
@@ -50,6 +52,7 @@ impl Store {
             rewrite: None,
             rewritten: 0,
             has_lost: false,
+            has_refused: false,
             unsynced: None,
         }
     }
@@ -81,7 +84,7 @@ impl Store {
             let synced = File::open(&path).and_then(|file| file.sync_data());
             synced.map_err(at("sync", &path))?;
         }
-        self.files = files;
+        (self.files, self.has_refused) = (files, contents.found.has_refused);
         // Nobody knows how many old versions there are. We take half of the bytes for them.
         self.rewritten = self.bytes() / 2;
         Ok(contents)
@@ -104,7 +107,7 @@ impl Store {
             true => Some(self.place.set_aside()?),
             false => self.place.delete_records().map(|()| None)?,
         };
-        self.files = Files::none();
+        (self.files, self.has_refused) = (Files::none(), false);
         (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
         Ok(aside)
     }
@@ -147,6 +150,21 @@ impl Store {
         self.sync()?;
         self.append(&[])?;
         self.sync()
+    }
+
+    /// Notes for the next reader whether the disk has refused the last cut, as far as the disk takes that.
+    pub(crate) fn note_refusal(&mut self, has_refused: bool) {
+        if self.has_refused == has_refused {
+            return;
+        }
+        let path = self.dir.join(read::REFUSED);
+        let is_noted = match has_refused {
+            true => private_file().open(&path).is_ok(),
+            false => delete(&path).is_ok(),
+        };
+        if is_noted && sync_dir(&self.dir).is_ok() {
+            self.has_refused = has_refused;
+        }
     }
 
     /// Whether the files have many old versions.

@@ -413,6 +413,15 @@ fn at_the_limit_a_batch_is_refused_whole_and_the_store_still_closes() -> Result<
 }
 
 #[test]
+fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
+    let data = Data::new();
+    for has_refused in [true, false] {
+        data.open().0.note_refusal(has_refused);
+        assert_eq!(data.open().1.found.has_refused, has_refused);
+    }
+}
+
+#[test]
 fn a_store_above_a_lowered_limit_can_be_read() -> Result<(), Error> {
     let data = Data::new();
     run(&data, &[("a", &"x".repeat(2 << 20))]);

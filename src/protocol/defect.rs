@@ -164,6 +164,8 @@ defects! {
     StaleFolderCounts,
     /// An old copy of a folder counts as the folder itself.
     OldCopyUnseen,
+    /// A folder whose disk has refused its last cut vouches that its view is the latest one.
+    FullDiskWitness,
     /// A node that joins a living cluster keeps the old records in its folder.
     JoinerKeeps,
     /// A disk removes a record as soon as its node has dropped it.

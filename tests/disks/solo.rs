@@ -3,13 +3,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use futures_util::future::try_join_all;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, StartError};
 use tempfile::tempdir;
 use tokio::runtime::Runtime;
 
-use super::{Counter, Res, add, add_to_all, flush, records_in, server, three_with_data, with_disk};
+use super::{
+    Counter, Res, SERVERS, add, add_to_all, flush, records_in, server, three_with_data, with_disk,
+};
 use crate::support::sandbox::Sandbox;
 use crate::support::{PATIENCE, own, wait_until};
 
@@ -50,6 +53,32 @@ async fn a_solo_node_that_leaves_loses_nothing() -> Res {
         run("solo", data.path(), total).await?;
     }
     run("other", data.path(), 1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_solo_node_answers_nothing_after_its_last_cut() -> Res {
+    let data = tempdir()?;
+    let node = start("solo", data.path()).await?;
+    let busy = |key: u64| {
+        let counter = node.server::<Counter>(&key.to_string());
+        tokio::spawn(async move {
+            let mut answered = 0;
+            while let Ok(total) = add(&counter, 1).await {
+                answered = total;
+            }
+            answered
+        })
+    };
+    let clients = Vec::from_iter((0..SERVERS).map(busy));
+    flush(&node).await?;
+    node.leave().await?;
+    let answered = try_join_all(clients).await?;
+    let node = start("solo", data.path()).await?;
+    for (key, answered) in answered.into_iter().enumerate() {
+        let total = add(&server::<Counter>(&node, &key.to_string()), 0).await?;
+        assert!(total >= answered, "{key} has {total} of {answered}");
+    }
+    Ok(())
 }
 
 #[test]
@@ -100,9 +129,12 @@ async fn stop_all_stops_a_solo_node_and_loses_nothing() -> Res {
 async fn a_second_solo_node_of_the_same_name_is_refused() -> Res {
     let data = tempdir()?;
     let first = start("solo", data.path()).await?;
-    let second = start("solo", data.path()).await;
-    let error = second.expect_err("the folder is in use").to_string();
-    assert!(error.contains("another node uses"), "{error}");
+    // The next container has another host name.
+    for name in ["solo", "solo@elsewhere"] {
+        let second = start(name, data.path()).await;
+        let error = second.expect_err("the folder is in use").to_string();
+        assert!(error.contains("another node uses"), "{error}");
+    }
     add_to_all::<Counter>(&first, 1, 1).await?;
     first.leave().await?;
     run("solo", data.path(), 2).await

@@ -287,6 +287,7 @@ fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
         note,
         generation,
         has_records: dice.percent(50),
+        has_refused: dice.percent(20),
     };
     Folder {
         has_memory: dice.percent(50),

@@ -116,6 +116,11 @@ fn an_old_copy_that_counts_as_the_folder_brings_an_old_state_back() {
 }
 
 #[test]
+fn a_full_disk_that_vouches_for_its_view_hides_that_the_cluster_has_gone_on() {
+    assert_caught(Defect::FullDiskWitness, GONE_ON, Wrong::CameBack);
+}
+
+#[test]
 fn a_disk_that_removes_at_once_loses_a_server_that_moves() {
     let config = Config {
         changes: false,

@@ -31,6 +31,7 @@ pub(super) struct Disk {
     pub(super) id: FolderId,
     pub(super) note: Note,
     pub(super) x: Option<Version>,
+    pub(super) has_refused: bool,
 }
 
 /// How far the disk is with a record that the memory has dropped.
@@ -80,6 +81,7 @@ impl Disk {
             id: FolderId(place as u64 + NODES as u64 * lost_before),
             note: Note::default(),
             x: None,
+            has_refused: false,
         }
     }
 
@@ -87,6 +89,7 @@ impl Disk {
         Found {
             note: self.note.clone(),
             has_records: self.x.is_some(),
+            has_refused: self.has_refused,
             ..Found::default()
         }
     }
@@ -186,7 +189,7 @@ impl Process {
         };
         let has_records = self.copy(disk, &cut) || has_others;
         let written = cut.written(has_records, self.removal != Removal::None);
-        disk.note = written.note.clone();
+        (disk.note, disk.has_refused) = (written.note.clone(), false);
         let asks = self.latest_round();
         self.disks
             .handle(self.now, Input::Written(Box::new(written)));
@@ -198,7 +201,7 @@ impl Process {
 
     /// Lets cuts fail until the disk is given up.
     pub(super) fn fill(&mut self, disk: &mut Disk, view: &View) {
-        self.is_full = true;
+        (self.is_full, disk.has_refused) = (true, true);
         for time in [DUE, GIVEN_UP_AFTER] {
             self.now = self.now + time;
             self.drive(disk, view);
@@ -289,7 +292,7 @@ impl Process {
 
     fn clear(&mut self, disk: &mut Disk) {
         if let Some(note) = self.to_clear.take() {
-            (disk.note, disk.x) = (*note, None);
+            (disk.note, disk.x, disk.has_refused) = (*note, None, false);
         }
     }
 }

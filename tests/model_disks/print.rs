@@ -66,7 +66,7 @@ impl Print<'_> {
 
     fn disk(&mut self, disk: &Disk) {
         if !self.world.is_past_folders() {
-            self.add(&[disk.id.0 as u8, number(disk.x)]);
+            self.add(&[disk.id.0 as u8, number(disk.x), disk.has_refused.into()]);
             self.note(&disk.note);
         }
     }
@@ -95,6 +95,7 @@ impl Print<'_> {
             matches!(process.removal, Removal::Held(cut) if cut <= process.asked_after),
             process.is_released(&world.view_of(place)),
             folder.has_memory,
+            folder.found.has_refused,
             folder.is_read.is_none() && world.view_of(place).waits(),
             folder.is_read == Some(false),
             folder.note().changes > world.nodes[place].disk.note.changes,

@@ -82,6 +82,11 @@ fn a_folder_that_was_behind_is_missing_until_it_has_caught_up() {
     });
 }
 
+#[test]
+fn a_full_disk_and_a_former_member_do_not_go_on_in_silence() {
+    check_scene(GONE_ON);
+}
+
 /// Of a pair, b restarts, and empties its folder. The memories have x, and the disk of c.
 const EMPTIED: &[Step] = &[
     Mishap(Kill(1)),

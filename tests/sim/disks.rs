@@ -30,6 +30,7 @@ pub struct Disk {
     /// How many entries survive a power cut.
     synced: usize,
     pub is_full: bool,
+    has_refused: bool,
     /// How long a step of the writer takes at most.
     pub lag: u64,
     /// The life whose cut was synced last, and when that cut began.
@@ -43,6 +44,7 @@ impl Disk {
             log: Vec::new(),
             synced: 0,
             is_full: false,
+            has_refused: false,
             lag: 5,
             complete: (0, 0),
         }
@@ -73,7 +75,10 @@ impl Disk {
     }
 
     fn found(&self) -> Found {
-        let mut found = Found::default();
+        let mut found = Found {
+            has_refused: self.has_refused,
+            ..Found::default()
+        };
         for entry in &self.log {
             match entry {
                 Entry::Record(_, gen_, ..) => {
@@ -232,6 +237,7 @@ impl Cluster {
         }
         if let Some(note) = writer.to_clear.take_if(|_| !disk.is_full) {
             (disk.log, disk.synced, writer.rewrite) = (vec![Entry::Note(note)], 1, None);
+            disk.has_refused = false;
         }
         let Effect::Cut(cut) = order else {
             let is_readable = writer.to_clear.is_none();
@@ -242,6 +248,7 @@ impl Cluster {
         };
         writer.last_cut = Some((*cut).clone());
         if disk.is_full {
+            disk.has_refused = true;
             return Some(Input::NotWritten);
         }
         if writer.rewrite.is_none() && disk.log.len() >= REWRITE_AT {
@@ -262,6 +269,7 @@ impl Cluster {
         let writer = &mut process.writer;
         let mut cutting = writer.cutting.take()?;
         if disk.is_full {
+            disk.has_refused = true;
             return Some(Input::NotWritten);
         }
         let Cutting { cut, parts, .. } = &mut cutting;
@@ -287,6 +295,7 @@ impl Cluster {
             writer.cutting = Some(cutting);
             return None;
         }
+        disk.has_refused = false;
         let has_ended =
             |(rewrite, _): &mut (Rewrite, usize)| rewrite.ends_with(cutting.cut.number, &ends);
         let rewritten = writer.rewrite.take_if(has_ended);

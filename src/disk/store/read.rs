@@ -13,6 +13,9 @@ use crate::protocol::growing;
 
 const SUFFIX: &str = ".records";
 
+/// An empty file of this name says that the disk has refused the last cut. A full disk mostly has room for a name.
+pub(super) const REFUSED: &str = "refused";
+
 /// What a store has, beside its records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contents {
@@ -91,6 +94,7 @@ pub(super) fn all(
         ..Files::none()
     };
     let mut contents = Contents::default();
+    contents.found.has_refused = dir.join(REFUSED).exists();
     for number in numbers {
         let path = path(dir, number);
         let bytes = match fs::read(&path) {

@@ -191,7 +191,7 @@ impl Cuts {
     /// Notes that the last cut is on disk, and returns its number.
     pub(super) fn on_written(&mut self, note: Note, has_records: bool) -> u64 {
         let found = &mut self.folder.found;
-        found.has_records |= has_records;
+        (found.has_records, found.has_refused) = (found.has_records || has_records, false);
         found.note.changes = found.note.changes.max(note.changes);
         self.written = note;
         self.complete_at = self.complete_at.max(self.ordered.1);

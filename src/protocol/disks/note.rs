@@ -74,6 +74,8 @@ pub struct Found {
     pub generation: Epoch,
     /// Whether there is any record.
     pub has_records: bool,
+    /// Whether the disk has refused the last cut. Then its node may have been in later views than the note knows.
+    pub has_refused: bool,
 }
 
 /// A node's folder, as the node shows it to the others.

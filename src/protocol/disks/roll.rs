@@ -11,6 +11,8 @@
 //!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
 //! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
 //!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
+//! - *A view is the latest one only if most of its members say so.* A folder whose disk has refused its last cut has no say: its node
+//!   may have gone on with the missing members for hours.
 //!
 //! [`Roll`] is a function of the folders. It has no state.
 
@@ -146,9 +148,8 @@ impl<'a> Roll<'a> {
             return false;
         }
         // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
-        let (brought, members) =
-            self.count_members(|it| self.is_brought(it) || self.had_nothing(it));
-        let may_have_gone_on = 2 * brought <= members && members - brought > 1;
+        let (witnesses, members) = self.count_members(|seat| self.is_witness(seat));
+        let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
         self.holders().is_empty() || may_have_gone_on || !self.stands(&missing)
     }
 
@@ -194,6 +195,14 @@ impl<'a> Roll<'a> {
                 && (self.has_disk(folder) || folder.note().epoch == self.base);
             seat.folder == Some(folder.id) && (is_on_disk || is_in_memory)
         })
+    }
+
+    /// Whether that member would know of a later view in which it was.
+    fn is_witness(&self, seat: &Seat) -> bool {
+        let is_outdated = |folder: &Folder| folder.found.has_refused && !folder.has_memory;
+        (self.is_brought(seat) || self.had_nothing(seat))
+            && (!self.folders_of(seat).any(is_outdated)
+                || self.planted.has(Defect::FullDiskWitness))
     }
 
     /// A folder that was emptied after the base has only what has reached it since.

@@ -82,6 +82,7 @@ fn folder() -> Folder {
         note,
         generation: Epoch(5),
         has_records: true,
+        has_refused: true,
     };
     Folder {
         is_read: Some(true),

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use super::stage::{ABC, Stage, counter, disk_line};
+use nix::sys::signal::Signal;
+
+use super::stage::{ABC, Stage, awaited_by, counter, disk_line};
 use crate::support::wait_until;
 
 #[test]
@@ -74,4 +76,43 @@ fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
         .sum();
     assert!(bytes <= LIMIT, "{bytes}");
     stage.check("a");
+}
+
+/// The folders of a and b both say that the members are a, b and c, and two of three would go on by themselves.
+#[test]
+fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.break_disk("a", "full");
+    stage.wait_logged("a", "the disk of this node takes nothing");
+    stage.kill(&["b"]);
+    stage.work();
+    stage.wait_on_disks_of(&stage.others("a"));
+    stage.cut_power_now();
+
+    stage.mend_disk("a");
+    stage.start(&["a", "b"]);
+    stage.forget("c");
+    stage.wait_logged("b", "POSSIBLE LOSS");
+}
+
+#[test]
+fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.break_disk("a", "slow");
+    stage.wait_logged("b", "has taken nothing for 10 s");
+    stage.start_as(vec![stage.spec_among("d", &["a", "b", "c", "d"])]);
+    stage.cluster.wait_serving();
+    let a = stage.cluster.take("a");
+    a.signal(Signal::SIGTERM);
+    stage.cluster.wait_serving();
+    stage.mend_disk("a");
+    a.wait_for_end();
+    stage.cut_power_now();
+
+    stage.start(&["a"]);
+    wait_until("a waits for d, too", || {
+        awaited_by(&stage.cluster.node("a")) == ["b", "c", "d"]
+    });
 }
