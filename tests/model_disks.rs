@@ -54,6 +54,8 @@ struct Config {
     loses: bool,
     /// Disks may be full, and are given up.
     fills: bool,
+    /// Such disks hang instead: they do not even note that they have refused a cut.
+    hangs: bool,
     /// The folder of a may be replaced by an old copy.
     has_copies: bool,
     /// A disk that is behind may write other servers before x.
@@ -78,6 +80,7 @@ const STILL: Config = Config {
     cuts_off: false,
     loses: false,
     fills: false,
+    hangs: false,
     has_copies: false,
     has_others: false,
     has_patience: false,
@@ -118,6 +121,10 @@ const MOVE_AND_LOSS: Config = Config {
 const MOVE_AND_FULL_DISK: Config = Config {
     fills: true,
     ..MOVE
+};
+const MOVE_AND_HANGING_DISK: Config = Config {
+    hangs: true,
+    ..MOVE_AND_FULL_DISK
 };
 const LOSSES: Config = Config {
     mishaps: 3,
@@ -222,7 +229,12 @@ fn a_server_that_moves_stands_the_loss_of_a_folder() {
 
 #[test]
 fn a_server_that_moves_stands_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 43_868);
+    check(MOVE_AND_FULL_DISK, 44_524);
+}
+
+#[test]
+fn a_server_that_moves_stands_a_disk_that_hangs() {
+    check(MOVE_AND_HANGING_DISK, 43_868);
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn survivors_that_do_not_wait_lose_what_the_folders_have() {
 fn a_member_that_nobody_waits_for_may_have_the_only_disk_with_a_change() {
     assert_caught(
         Defect::LatestUnawaited,
-        MOVE_AND_FULL_DISK,
+        MOVE_AND_HANGING_DISK,
         Wrong::LostNeedlessly,
     );
 }

@@ -200,8 +200,8 @@ impl Process {
     }
 
     /// Lets cuts fail until the disk is given up.
-    pub(super) fn fill(&mut self, disk: &mut Disk, view: &View) {
-        (self.is_full, disk.has_refused) = (true, true);
+    pub(super) fn fill(&mut self, disk: &mut Disk, view: &View, hangs: bool) {
+        (self.is_full, disk.has_refused) = (true, !hangs);
         for time in [DUE, GIVEN_UP_AFTER] {
             self.now = self.now + time;
             self.drive(disk, view);

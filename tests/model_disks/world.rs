@@ -383,7 +383,7 @@ impl World {
             Mishap::FillDisk(place) => {
                 let view = self.view_of(place);
                 let (process, disk) = self.at(place);
-                process.fill(disk, &view);
+                process.fill(disk, &view, config.hangs);
             }
         }
         if self.mishaps == 0 {
@@ -503,7 +503,10 @@ impl World {
         let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
         let are_at_rest = each(working).all(|it| self.is_at_rest(it));
         // An old copy is seen only when the other notes have heard of the change.
-        if are_at_rest && working.count_ones() > 1 || is_on_both && !config.has_copies {
+        let is_everywhere =
+            are_at_rest && working.count_ones() > 1 || is_on_both && !config.has_copies;
+        // A disk that hangs cannot warn the next start that it lacks the change.
+        if is_everywhere || are_at_rest && is_on_one && !config.hangs {
             self.promise.secure();
         } else if are_at_rest && is_on_one {
             self.promise.secure_with_all_folders();

@@ -11,8 +11,8 @@
 //!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
 //! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
 //!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
-//! - *A view is the latest one only if most of its members say so.* A folder whose disk has refused its last cut has no say: its node
-//!   may have gone on with the missing members for hours.
+//! - *A folder whose disk has refused its last cut does not make up for a missing one.* Its node may have gone on with the missing member
+//!   for hours, in views that no other folder knows.
 //!
 //! [`Roll`] is a function of the folders. It has no state.
 
@@ -133,12 +133,7 @@ impl<'a> Roll<'a> {
 
     /// The members that do not bring all that they had, the last life of each.
     pub fn missing(&self) -> Vec<&Seat> {
-        let missing = self
-            .seats
-            .iter()
-            .filter(|it| !self.is_brought(it) && !self.had_nothing(it));
-        let by_holder: BTreeMap<_, _> = missing.map(|seat| (holder(seat), seat)).collect();
-        by_holder.into_values().collect()
+        self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
     /// Whether some server may have had all its copies on the missing members.
@@ -148,9 +143,12 @@ impl<'a> Roll<'a> {
             return false;
         }
         // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
-        let (witnesses, members) = self.count_members(|seat| self.is_witness(seat));
+        let (witnesses, members) = self.count_members(|it| {
+            (self.is_brought(it) || self.had_nothing(it)) && !self.has_refused(it)
+        });
         let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
-        self.holders().is_empty() || may_have_gone_on || !self.stands(&missing)
+        let lacking = self.last_lives(|it| missing.contains(&it) || self.has_refused(it));
+        self.holders().is_empty() || may_have_gone_on || !self.stands(&lacking)
     }
 
     /// The folders to wait for.
@@ -197,12 +195,10 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// Whether that member would know of a later view in which it was.
-    fn is_witness(&self, seat: &Seat) -> bool {
-        let is_outdated = |folder: &Folder| folder.found.has_refused && !folder.has_memory;
-        (self.is_brought(seat) || self.had_nothing(seat))
-            && (!self.folders_of(seat).any(is_outdated)
-                || self.planted.has(Defect::FullDiskWitness))
+    /// Whether that member has only a folder whose disk has refused its last cut.
+    fn has_refused(&self, seat: &Seat) -> bool {
+        let has_refused = |folder: &Folder| folder.found.has_refused && !folder.has_memory;
+        self.folders_of(seat).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
     }
 
     /// A folder that was emptied after the base has only what has reached it since.
@@ -254,6 +250,13 @@ impl<'a> Roll<'a> {
     fn count_members(&self, holds: impl Fn(&Seat) -> bool) -> (usize, usize) {
         let members = || self.seats.iter().filter(|seat| seat.until == self.latest);
         (members().filter(|it| holds(it)).count(), members().count())
+    }
+
+    /// The seats for which that holds, the last one of each member.
+    fn last_lives(&self, holds: impl Fn(&Seat) -> bool) -> Vec<&Seat> {
+        let seats = self.seats.iter().filter(|seat| holds(seat));
+        let by_holder: BTreeMap<_, _> = seats.map(|seat| (holder(seat), seat)).collect();
+        by_holder.into_values().collect()
     }
 
     fn folders_of(&self, seat: &Seat) -> impl Iterator<Item = &Folder> {
