@@ -38,7 +38,8 @@ impl Node {
     }
 
     /// Waits until the next node may be stopped: this node serves, all copies are in place, and each member that has a disk has its
-    /// copies there. In a rolling restart, call this on the node that was started last.
+    /// copies there. If all have one, they also have each change from before this call. In a rolling restart,
+    /// call this on the node that was started last.
     ///
     /// # Errors
     /// [`DiskError::NotSafe`] if that takes longer than `patience`, or this node leaves.
@@ -48,15 +49,31 @@ impl Node {
             self.shared.standings.subscribe(),
         );
         let safe = async {
-            while self.danger().is_some() && !self.is_leaving() {
+            while !self.is_leaving() {
+                if self.danger().is_none() && self.flush(patience).await && self.danger().is_none()
+                {
+                    return true;
+                }
                 tokio::select! {
                     _ = info.changed() => {}
                     _ = standings.changed() => {}
                 }
             }
+            false
         };
-        let _ = timeout(patience, safe).await;
-        self.danger().map(DiskError::NotSafe).map_or(Ok(()), Err)
+        if timeout(patience, safe).await == Ok(true) {
+            return Ok(());
+        }
+        let slow = || "the disks lack the latest changes".to_owned();
+        Err(DiskError::NotSafe(self.danger().unwrap_or_else(slow)))
+    }
+
+    /// Brings all changes so far to the disks, if all members have one that works. False if that has failed.
+    async fn flush(&self, patience: Duration) -> bool {
+        match sure::begin(&self.shared) {
+            Ok(epoch) => sure::wait(&self.shared, epoch, patience).await.is_ok(),
+            Err(_) => true,
+        }
     }
 
     /// Stops all members of the cluster together. They answer the calls that are under way, write everything to their disks, and hand
@@ -69,15 +86,15 @@ impl Node {
     /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotWritten`]: all have stopped.
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this round it has written, or is given up.
-        if let Ok(epoch) = sure::begin(&self.shared)
-            && matches!(self.view().status, Status::Serving | Status::Syncing)
+        let serves = matches!(self.view().status, Status::Serving | Status::Syncing);
+        if serves
+            && !self
+                .flush(2 * Duration::from_millis(GIVEN_UP_AFTER.0))
+                .await
         {
-            let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
             let mut standings = self.shared.standings.subscribe();
-            if sure::wait(&self.shared, epoch, patience).await.is_err() {
-                let told = standings.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
-                let _ = timeout(Duration::from_secs(1), told).await;
-            }
+            let told = standings.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
+            let _ = timeout(Duration::from_secs(1), told).await;
         }
         sure::check_disks(&self.shared)?;
         let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));

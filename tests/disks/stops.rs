@@ -122,3 +122,16 @@ async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn after_wait_safe_a_power_cut_takes_no_earlier_change() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    for total in 1..=3 {
+        cluster.node(0).wait_safe(PATIENCE).await?;
+        add_to_all::<Counter>(&cluster.node(0), 1, total).await?;
+        cluster.node(1).wait_safe(PATIENCE).await?;
+        cluster.power_off().await;
+        cluster.power_on().await?;
+    }
+    add_to_all::<Counter>(&cluster.node(0), 0, 3).await
+}
