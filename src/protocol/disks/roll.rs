@@ -11,8 +11,8 @@
 //!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
 //! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
 //!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
-//! - *A folder whose disk has refused its last cut does not make up for a missing one.* Its node may have gone on with the missing member
-//!   for hours, in views that no other folder knows.
+//! - *A folder whose disk has refused its last cut counts towards a loss like a missing one.* Its node may have gone on for hours, in
+//!   views that no folder here knows.
 //!
 //! [`Roll`] is a function of the folders. It has no state.
 
@@ -98,6 +98,11 @@ impl<'a> Roll<'a> {
         generations.fold(self.latest, Epoch::max)
     }
 
+    /// The latest view that a note knows.
+    pub fn latest(&self) -> Epoch {
+        self.latest
+    }
+
     /// The lives whose records count.
     pub fn disks(&self) -> Vec<NodeId> {
         self.lives(|folder| self.has_disk(folder))
@@ -136,18 +141,23 @@ impl<'a> Roll<'a> {
         self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
-    /// Whether some server may have had all its copies on the missing members.
-    pub fn is_lossy(&self) -> bool {
+    /// The missing members, and those whose disks have refused their last cuts.
+    pub fn lacking(&self) -> Vec<&Seat> {
         let missing = self.missing();
-        if missing.is_empty() {
-            return false;
+        self.last_lives(|it| missing.contains(&it) || self.has_refused(it))
+    }
+
+    /// Whether some server may have had all its copies on the lacking members.
+    pub fn is_lossy(&self) -> bool {
+        let lacking = self.lacking();
+        if self.missing().is_empty() {
+            return !lacking.is_empty() && !self.stands(&lacking);
         }
         // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
         let (witnesses, members) = self.count_members(|it| {
             (self.is_brought(it) || self.had_nothing(it)) && !self.has_refused(it)
         });
         let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
-        let lacking = self.last_lives(|it| missing.contains(&it) || self.has_refused(it));
         self.holders().is_empty() || may_have_gone_on || !self.stands(&lacking)
     }
 

@@ -13,6 +13,8 @@
 //! read their folders, and show them to each other in their greetings. When the [`Roll`] of these folders waits for nobody, a member
 //! proposes the view that goes on. If members brought their records one by one, the first two would answer with old states.
 //!
+//! A linked node whose folder knows a later view than all members is admitted first. They may never have heard of it, if their disks were full.
+//!
 //! A folder is waited for until an operator forgets its node. If the others have everything, they wait for [`PATIENCE`] only. This is
 //! so for one missing member, or for several that are known not to run: two may have gone on with a vote that a third has forgotten.
 //! Nodes that begin by number wait no longer either when that many are there: their platform has replaced the others, with their folders.
@@ -184,10 +186,16 @@ impl Restore {
         let is_lossy = roll.is_lossy();
         let refuses = is_lossy && view.terms.on_possible_loss == OnPossibleLoss::Refuse;
         let waits = !self.awaited_in(&roll).is_empty() && !planted.has(Defect::FirstFoldersGoOn);
-        if (waits || refuses) && !self.is_accepted {
+        let is_outdated = folders.roll_for(view.cluster).latest() > roll.latest();
+        if (waits || refuses || is_outdated) && !self.is_accepted {
             return None;
         }
-        let missing = roll.missing().into_iter().map(|seat| seat.life.clone());
+        let missing = if is_lossy {
+            roll.lacking()
+        } else {
+            roll.missing()
+        };
+        let missing = missing.into_iter().map(|seat| seat.life.clone());
         Some(view.next(&[], None, &[]).with_restored(Restored {
             epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
             disks: roll.disks(),

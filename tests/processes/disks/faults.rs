@@ -4,7 +4,7 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use super::stage::{ABC, Stage, awaited_by, counter, disk_line};
+use super::stage::{ABC, Stage, awaited_by, copy, counter, disk_line};
 use crate::support::wait_until;
 
 #[test]
@@ -115,4 +115,40 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     wait_until("a waits for d, too", || {
         awaited_by(&stage.cluster.node("a")) == ["b", "c", "d"]
     });
+}
+
+/// The folders of a and b know nothing of the last life of c, which has everything.
+#[test]
+fn two_full_disks_wait_for_a_later_folder_that_is_in_sight_and_tell_of_a_loss_without_it() {
+    let stage = Stage::new();
+    assert!(stage.terminate(&["c"]));
+    stage.wait_safe("a");
+    for name in ["a", "b"] {
+        stage.break_disk(name, "full");
+        stage.wait_logged(name, "the disk of this node takes nothing");
+    }
+    stage.start(&["c"]);
+    stage.cluster.wait_serving();
+    stage.work();
+    for name in ABC {
+        stage.terminate(&[name]);
+    }
+    stage.mend_disk("a");
+    stage.mend_disk("b");
+    let copy_of = |name| stage.cluster.sandbox.path(&format!("copy-{name}"));
+    ABC.iter()
+        .for_each(|name| copy(&stage.data(name), &copy_of(name)));
+
+    stage.start(&["a", "b"]);
+    stage.wait_awaited("c");
+    stage.start(&["c"]);
+    stage.cluster.wait_serving();
+    stage.check("a");
+
+    stage.cut_power_now();
+    ABC.iter()
+        .for_each(|name| copy(&copy_of(name), &stage.data(name)));
+    stage.start(&["a", "b"]);
+    stage.forget("c");
+    stage.wait_logged("a", "possible loss");
 }
