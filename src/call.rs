@@ -7,6 +7,7 @@
 //! ```
 
 mod id;
+pub(crate) mod meter;
 mod outcome;
 mod timers;
 
@@ -28,7 +29,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::{Cast, requests};
-use crate::protocol::types::{Epoch, Key, KeyRef, RequestId};
+use crate::protocol::types::{Epoch, Key, KeyRef, Kind, RequestId};
 use crate::sync::lock;
 
 pub use id::CallId;
@@ -50,6 +51,8 @@ const WHOM: u8 = 5;
 const TIMERS: u8 = 6;
 /// Take the content of an import. A byte says whether it replaces a state; the content follows.
 const IMPORT: u8 = 7;
+/// Tell the state.
+const STATE: u8 = 8;
 
 /// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
 /// chain, the call waits until its client gives up.
@@ -102,6 +105,8 @@ pub(crate) enum Operation<'a> {
     Version,
     /// List the timers.
     Timers,
+    /// Tell the state, as it is written.
+    State,
     /// Take an encoded content of an import. Answers whether the server existed.
     Import {
         /// Whether a server that exists takes it, too.
@@ -125,6 +130,7 @@ impl<'a> Operation<'a> {
             requests::WATCH => Self::Version,
             WHOM => Self::Whom,
             TIMERS => Self::Timers,
+            STATE => Self::State,
             IMPORT => {
                 let (replaces, content) = rest.split_first()?;
                 Self::Import {
@@ -205,6 +211,11 @@ pub(crate) fn delete() -> Request {
 /// The request for the timers of a server.
 pub(crate) fn timers() -> Request {
     request_of(Blob::from(&[TIMERS]), false)
+}
+
+/// The request for the state of a server.
+pub(crate) fn state() -> Request {
+    request_of(Blob::from(&[STATE]), false)
 }
 
 /// The request to take an encoded content of an import.
@@ -340,6 +351,11 @@ pub(crate) trait Calls: Send + Sync {
         _patience: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
         Box::pin(async { Ok(()) })
+    }
+
+    /// What counts the calls of that server type. None if nothing does.
+    fn meter(&self, _kind: Kind, _name: &'static str) -> Option<&meter::Meter> {
+        None
     }
 
     /// Whether the node has begun to leave, or has left. No retry helps then.

@@ -17,7 +17,7 @@
 
 mod attached;
 mod node;
-mod protocol;
+pub(crate) mod protocol;
 #[cfg(test)]
 mod tests;
 

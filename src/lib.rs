@@ -60,6 +60,10 @@
 //! leases) and the data (owners, keepers, directory). The same code is model-checked, simulated and run. Above it is the
 //! network, with one encrypted link between two nodes. Then come the ractor actors that drive the protocol, and [`Node`] on top.
 
+// The program compiles `http` as a module of its own, so that names this crate as any user does.
+#[cfg(feature = "http")]
+extern crate self as statekeeper;
+
 mod actors;
 mod call;
 mod clock;
@@ -72,6 +76,8 @@ mod error;
 mod gen_server;
 pub mod guardian;
 pub mod guide;
+#[cfg(feature = "http")]
+pub mod http;
 mod info;
 mod log;
 mod net;
@@ -85,9 +91,10 @@ pub mod testing;
 mod trace;
 #[doc(hidden)]
 pub mod transfer;
+mod vitals;
 mod wire;
 
-#[doc = "[ractor]: crate::guide::ractor\n"]
+#[doc = "[http]: crate::guide::http\n[ractor]: crate::guide::ractor\n"]
 #[doc = include_str!("security.md")]
 pub mod security {}
 
@@ -101,6 +108,8 @@ pub use gen_server::timer::Timer;
 pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
+#[doc(hidden)]
+pub use net::rights::is_mounted_secret;
 pub use node::names::Names;
 pub use node::{Node, NodeBuilder};
 pub use protocol::members::{Failure, Status};
@@ -108,6 +117,7 @@ pub use protocol::part::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
+pub use vitals::{Alarm, AlarmKind, CallCounts, Vitals};
 
 /// The examples of the README, compiled.
 #[cfg(doctest)]

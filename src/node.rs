@@ -1,5 +1,6 @@
 //! One node, as a program starts and calls it.
 
+mod alarms;
 mod commands;
 mod disks;
 mod folder;
@@ -7,11 +8,13 @@ mod life;
 pub(crate) mod names;
 mod platform;
 mod transfer;
+mod vitals;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,7 +24,7 @@ use ractor::{Actor, SpawnErr};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use self::folder::{Disk, Purpose};
+use self::folder::Purpose;
 use self::life::Life;
 use self::platform::Platform;
 use crate::actors::client::{NodeCalls, WeakNodeCalls};
@@ -234,6 +237,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Lets the node go on answering for this time when it is told to leave. It is not [ready](Node::is_ready) meanwhile, so a load
+    /// balancer that asks has the time to notice. The leave takes that much longer. By default it begins at once.
+    #[must_use]
+    pub fn drain(mut self, time: Duration) -> Self {
+        self.platform.drain = time;
+        self
+    }
+
     /// Puts the node into the cluster of a test: it gets its name, its neighbours and its files from `place`.
     pub(crate) fn in_test(mut self, place: &Config, cuts: &Arc<Cuts>) -> Self {
         let place = place.clone();
@@ -301,7 +312,7 @@ impl NodeBuilder {
             }
         }
         if is_solo {
-            return Node::start_solo(config, platform.disk, known, planted).await;
+            return Node::start_solo(config, platform, known, planted).await;
         }
         // The start has a task of its own: if the caller gives up, the node still finishes its start, and then leaves.
         let started = Node::start(config, platform, begins_anew, known, planted, cuts);
@@ -455,7 +466,8 @@ impl Node {
         let node = Self {
             life: Arc::new(Life::begin(
                 Arc::clone(&shared),
-                Some((Arc::clone(&claim), &platform)),
+                Some(Arc::clone(&claim)),
+                &platform,
                 Arc::clone(&door),
             )),
             door,
@@ -496,10 +508,11 @@ impl Node {
     /// Starts a node that serves alone, without backups. It has no membership: its view stays, with a lease for ever.
     async fn start_solo(
         mut config: Config,
-        disk: Disk,
+        platform: Platform,
         types: HashMap<Kind, Arc<dyn ServerType>>,
         planted: Planted,
     ) -> Result<Self, StartError> {
+        let disk = platform.disk;
         let id = NodeId {
             name: name_of(&config)?,
             incarnation: incarnation::now(),
@@ -527,7 +540,12 @@ impl Node {
         let view = View::alone(cluster, me);
         let door = Arc::default();
         let node = Self {
-            life: Arc::new(Life::begin(Arc::clone(&shared), None, Arc::clone(&door))),
+            life: Arc::new(Life::begin(
+                Arc::clone(&shared),
+                None,
+                &platform,
+                Arc::clone(&door),
+            )),
             door,
             calls: Arc::new(NodeCalls::new(&shared)),
             shared,
@@ -649,7 +667,10 @@ impl Node {
                     door: Arc::clone(&doors),
                     life,
                 };
-                commands(node, question)
+                match node.tell_vitals(&question) {
+                    Some(answer) => Box::pin(std::future::ready(answer)),
+                    None => commands(node, question),
+                }
             };
             tokio::select! {
                 () = open.serve(listener, Arc::new(answer), net) => {}
@@ -666,6 +687,17 @@ impl Node {
     /// Where this node listens; port 0 if it is [solo](NodeBuilder::solo).
     pub fn addr(&self) -> SocketAddr {
         self.addr
+    }
+
+    /// The data directory of this node: see [`Config::data`]. None if it is [solo](NodeBuilder::solo).
+    pub fn data(&self) -> Option<&Path> {
+        self.registry.as_ref().map(Registry::dir)
+    }
+
+    /// Whether a load balancer should send requests here: the node answers, and has not been told to leave.
+    pub fn is_ready(&self) -> bool {
+        matches!(self.view().status, Status::Serving | Status::Syncing)
+            && !self.shared.drains.load(Ordering::Acquire)
     }
 
     /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user on this
@@ -734,8 +766,8 @@ impl Node {
 
     /// How many servers this node has, owned or copied; see [`Config::actors_max`].
     pub fn server_count(&self) -> usize {
-        let parts = self.shared.parts.iter();
-        parts.map(|part| part.servers.load(Ordering::Relaxed)).sum()
+        let all = self.holdings();
+        all.owned + all.kept + all.loose
     }
 
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops before, this never returns (see
@@ -888,8 +920,8 @@ impl Node {
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
-    /// Hands all data over, leaves the cluster, and stops. Waits until that is done, for 9 s at most. All callers get the
-    /// same result. A caller that gives up waiting, by a timeout for instance, does not stop the leave.
+    /// Hands all data over, leaves the cluster, and stops. Waits until that is done, for 9 s at most after the [`drain`](NodeBuilder::drain).
+    /// All callers get the same result. A caller that gives up waiting, by a timeout for instance, does not stop the leave.
     ///
     /// If all members have [disks](NodeBuilder::disk), the node first waits a second for the others. If they all leave within that
     /// time, none hands over, as with [`stop_all`](Self::stop_all).

@@ -210,7 +210,11 @@ impl CallSpan {
             Operation::Call { call, .. } => variant(call),
             Operation::Delete => Some("delete"),
             Operation::Timer => Some("timer"),
-            Operation::Whom | Operation::Version | Operation::Timers | Operation::Import { .. } => {
+            Operation::Whom
+            | Operation::Version
+            | Operation::Timers
+            | Operation::State
+            | Operation::Import { .. } => {
                 return None;
             }
         };

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use crate::call::meter::Meter;
 use crate::call::{self, Asked, Calls, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
@@ -141,6 +142,10 @@ impl NodeCalls {
 pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
 
 impl Calls for NodeCalls {
+    fn meter(&self, kind: Kind, name: &'static str) -> Option<&Meter> {
+        self.shared.tally.meters.get()?.of(kind, name)
+    }
+
     fn is_leaving(&self) -> bool {
         self.shared.leaving.load(Ordering::Acquire)
     }

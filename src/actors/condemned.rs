@@ -30,6 +30,7 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
         Some(
             Operation::Delete
             | Operation::Timers
+            | Operation::State
             | Operation::Import { .. }
             | Operation::Whom
             | Operation::Version,

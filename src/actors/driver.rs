@@ -9,7 +9,6 @@
 
 use std::mem::take;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::{ActorCell, ActorId};
@@ -27,6 +26,7 @@ use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::supervisor::Verdict;
+use crate::sync::lock;
 use crate::wire::{self, Frame};
 
 use super::calls::{Port, Ports, in_ticks};
@@ -370,8 +370,7 @@ impl Driver {
         for (key, gen_) in take(&mut self.stateless) {
             self.rest(key, gen_);
         }
-        let servers = self.part.engine().servers();
-        self.handle.servers.store(servers, Ordering::Relaxed);
+        *lock(&self.handle.holdings) = self.part.engine().holdings();
     }
 
     /// Offers a server for rest, unless it has got a call since it was chosen.

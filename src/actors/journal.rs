@@ -69,6 +69,11 @@ pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> 
     lines
 }
 
+/// Whether a member that is gone since the view `before` was lost. If not, it has left.
+pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> bool {
+    matches!(farewell(id, before, ends), Line::Trouble(_))
+}
+
 /// How a member left.
 fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
     let name = &id.name;

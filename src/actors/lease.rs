@@ -74,6 +74,11 @@ impl Lease {
         self.until.store(until.0, SeqCst);
     }
 
+    /// How long the lease still holds.
+    pub(crate) fn left(&self) -> Duration {
+        Duration::from_millis(self.until.load(SeqCst).saturating_sub(self.now().0))
+    }
+
     pub(crate) fn end(&self) {
         self.until.store(0, SeqCst);
     }

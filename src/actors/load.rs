@@ -77,6 +77,11 @@ impl Load {
         waiting.saturating_add(bytes) <= self.bytes_max && self.clients() < self.clients_max
     }
 
+    /// Whether half of the bytes or of the clients wait that may.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.bytes() > self.bytes_max / 2 || self.clients() > self.clients_max / 2
+    }
+
     /// Counts one more client.
     pub(crate) fn wait(self: &Arc<Self>) -> Waits {
         self.clients.fetch_add(1, Relaxed);

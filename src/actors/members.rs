@@ -568,6 +568,7 @@ impl MembersActor {
                 }
             }
         }
+        self.shared.tally.note(&s.seen.view, &now.view, &s.ends);
         s.ends.retain(|id, _| now.view.contains(id));
         self.shared.info.send_replace(now.info.clone());
         s.seen = now;

@@ -56,6 +56,7 @@ mod servers;
 pub(crate) mod shared;
 pub(crate) mod solo;
 pub(crate) mod sure;
+pub(crate) mod tally;
 pub(crate) mod terms;
 mod turns;
 pub(crate) mod writer;

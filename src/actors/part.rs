@@ -8,8 +8,8 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
 use tokio::task;
@@ -17,7 +17,7 @@ use tokio::task;
 use crate::call::Calls;
 use crate::log::throttle::Throttle;
 use crate::protocol::PARTS;
-use crate::protocol::engine::{Answer, Located, Page, REQUEST_BYTES, Request, Selection};
+use crate::protocol::engine::{Answer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection};
 use crate::protocol::part::requests;
 use crate::protocol::types::{KeyRef, Kind, NodeName};
 
@@ -56,7 +56,7 @@ pub(crate) struct ThisNode {
 #[derive(Default)]
 pub(crate) struct Throttles {
     /// Calls that panicked.
-    pub(super) crashes: Throttle,
+    pub(crate) crashes: Throttle,
     /// Files with which a panic can happen again.
     pub(super) files: Throttle,
     /// Calls that failed, and that nobody waits for.
@@ -76,8 +76,8 @@ pub(crate) struct PartHandle {
     pub(crate) lease: Arc<Lease>,
     /// The time of the clock by which servers become idle, as of the last tick.
     pub(crate) turn: AtomicU64,
-    /// How many servers the part has, own ones and copies, as of the last tick.
-    pub(crate) servers: AtomicUsize,
+    /// What the part has, as of the last tick.
+    pub(crate) holdings: Mutex<Holdings>,
     /// The runtime in which handlers that wait go on.
     pub(super) runtime: Handle,
 }
@@ -98,7 +98,7 @@ impl PartHandle {
             residents: Residents::default(),
             lease,
             turn: AtomicU64::new(0),
-            servers: AtomicUsize::new(0),
+            holdings: Mutex::default(),
             runtime: Handle::current(),
         }
     }

@@ -247,6 +247,7 @@ impl<G: GenServer> AwakeServer<G> {
             }
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
+            Some(Operation::State) => live.written_state(),
             Some(Operation::Import { replaces, content }) => live.import::<G>(replaces, content),
             Some(Operation::Whom) => live.whom(),
             Some(Operation::Version) => live.version(instance.gen_),
@@ -523,6 +524,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
     fn timers(&self) -> Result<Done, CallFailure> {
         let timers: Vec<_> = self.backup.timers().iter().map(ListedTimer::of).collect();
         let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, Change::None))
+    }
+
+    /// Answers with the state, which is not decoded.
+    fn written_state(&self) -> Result<Done, CallFailure> {
+        let reply = call::answered(&self.backup.state()).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, Change::None))
     }
 

@@ -31,6 +31,7 @@ use super::lease::Lease;
 use super::load::Load;
 use super::messages::{ToMembers, ToPart};
 use super::part::{PartHandle, ThisNode, Throttles};
+use super::tally::Tally;
 use super::writer::Writer;
 
 /// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
@@ -66,6 +67,9 @@ pub(crate) struct Shared {
     pub(crate) standings: watch::Sender<(Epoch, Vec<Standing>)>,
     /// How the rules of the disks want this node to end.
     pub(crate) ending: watch::Sender<Option<Ending>>,
+    pub(crate) tally: Tally,
+    /// Whether the node has been told to leave. It may still answer: see [`NodeBuilder::drain`](crate::NodeBuilder::drain).
+    pub(crate) drains: AtomicBool,
     writer: OnceLock<Writer>,
     net: OnceLock<Net>,
     guardian: OnceLock<Guardian>,
@@ -121,6 +125,8 @@ impl Shared {
             changes: Changes::default(),
             standings: watch::Sender::default(),
             ending: watch::Sender::default(),
+            tally: Tally::default(),
+            drains: AtomicBool::new(false),
             writer: OnceLock::new(),
             net: OnceLock::new(),
             guardian: OnceLock::new(),

@@ -11,12 +11,13 @@ pub(super) fn news(before: &View, now: &View) -> Option<String> {
             "all members were started with {new}: the cluster uses this from now on, instead of {old}"
         ));
     }
-    let differ = |view: &View| -> Vec<Member> {
-        let members = view.members.iter();
-        members.filter(|m| m.terms != view.terms).cloned().collect()
-    };
-    let others = differ(now);
-    if others.is_empty() || others == differ(before) {
+    differences(now).filter(|_| differing(now) != differing(before))
+}
+
+/// Says which members were started with other settings than the cluster has. None if there are none.
+pub(super) fn differences(now: &View) -> Option<String> {
+    let others = differing(now);
+    if others.is_empty() {
         return None;
     }
     let each: Vec<String> = others
@@ -33,6 +34,11 @@ pub(super) fn news(before: &View, now: &View) -> Option<String> {
         "{}; the cluster takes other settings over when all its members were started with the same ones",
         each.join(", ")
     ))
+}
+
+fn differing(view: &View) -> Vec<&Member> {
+    let members = view.members.iter();
+    members.filter(|it| it.terms != view.terms).collect()
 }
 
 /// The settings as options that an operator types.

@@ -57,7 +57,7 @@ impl Errand {
 }
 
 /// The bytes of a question or an answer.
-pub(super) fn written<T: Serialize>(said: &T) -> Vec<u8> {
+pub(crate) fn written<T: Serialize>(said: &T) -> Vec<u8> {
     postcard::to_stdvec(said).expect(OURS)
 }
 

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use siphasher::sip128::{Hasher128, SipHasher13};
 use smol_str::SmolStr;
 
+use crate::call::meter::Meter;
 use crate::call::{self, CallId, Calls, Handler, ListedTimer};
 use crate::clock;
 use crate::encoding;
@@ -170,14 +171,28 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn timers(&self) -> Result<Vec<TimerInfo>, CallError> {
+        let timers: Vec<ListedTimer> = self.look(call::timers()).await?;
+        Ok(timers.into_iter().map(ListedTimer::info).collect())
+    }
+
+    /// The state of the server, as a call at this moment would find it. A server that does not exist has none, and is not created.
+    ///
+    /// # Errors
+    /// See [`CallError`]. A node of 0.2.4 or earlier cannot answer this.
+    pub async fn state(&self) -> Result<Option<G::State>, CallError> {
+        let written: Option<Blob> = self.look(call::state()).await?;
+        let state = written.map(|written| encoding::read_state(G::VERSION, &written));
+        state.transpose().map_err(CallError::Codec)
+    }
+
+    /// Asks something that needs no handler, and changes nothing.
+    async fn look<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
         let server = Self {
             retries: self.retries,
             ..self.for_reads()
         };
-        let request =
-            server.request(|_, waiting| Ok(call::asked_by(&call::timers(), None, waiting)));
-        let timers: Vec<ListedTimer> = server.answer(request).await?;
-        Ok(timers.into_iter().map(ListedTimer::info).collect())
+        let request = server.request(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
+        server.answer(request).await
     }
 
     /// Calls and deletions through the result are tried again until the server answers, for `time` at most, and are carried out once.
@@ -312,6 +327,8 @@ impl<G: GenServer> Server<G> {
         request: Result<(KeyRef<'_>, Request), CallError>,
     ) -> Result<T, CallError> {
         let tries = self.once.as_deref();
+        let meter = self.calls.meter(Kind::of(G::NAME), G::NAME);
+        let reading = meter.map(Meter::begin);
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
                 self.try_once(key, self.stamped(request, tries), tries)
@@ -323,6 +340,9 @@ impl<G: GenServer> Server<G> {
                 None => error,
             }),
         };
+        if let Some(reading) = reading {
+            reading.end(answer.as_ref().err());
+        }
         if let (Err(error), Some(handler)) = (&answer, &self.handler) {
             handler.note_failure(error);
         }

@@ -14,6 +14,7 @@ pub(crate) struct Throttle {
     /// Milliseconds since `start` at which the next line may pass.
     next_ms: AtomicU64,
     suppressed: AtomicU64,
+    total: AtomicU64,
 }
 
 impl Default for Throttle {
@@ -22,13 +23,20 @@ impl Default for Throttle {
             start: Instant::now(),
             next_ms: AtomicU64::new(0),
             suppressed: AtomicU64::new(0),
+            total: AtomicU64::new(0),
         }
     }
 }
 
 impl Throttle {
+    /// How many lines have passed or were suppressed.
+    pub(crate) fn total(&self) -> u64 {
+        self.total.load(Relaxed)
+    }
+
     /// `Some(n)` if a line may be logged now, after `n` that were suppressed.
     pub(crate) fn pass(&self) -> Option<u64> {
+        self.total.fetch_add(1, Relaxed);
         let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
         let next = self.next_ms.load(Relaxed);
         if now < next

@@ -58,7 +58,7 @@ mod record;
 mod refusal;
 pub(crate) mod registry;
 pub(crate) mod resolve;
-mod rights;
+pub(crate) mod rights;
 mod seek;
 mod seen;
 #[cfg(feature = "ractor_cluster")]

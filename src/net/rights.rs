@@ -108,7 +108,7 @@ fn close(path: &Path) -> io::Result<()> {
 
 /// Whether the file is a secret that a platform has mounted into a container: it is in memory, and read-only. Docker Swarm and
 /// Kubernetes make such files readable for everybody by default, but nobody outside of the container sees them.
-fn is_mounted_secret(file: &Path) -> bool {
+pub fn is_mounted_secret(file: &Path) -> bool {
     let mounts = fs::read_to_string(MOUNTS).unwrap_or_default();
     // Kubernetes has links in the folder of a secret.
     fs::canonicalize(file).is_ok_and(|file| is_in_read_only_memory(&file, &mounts))

@@ -9,6 +9,7 @@ use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
 use crate::transfer;
+use crate::vitals::Alarm;
 
 use super::Node;
 
@@ -16,12 +17,13 @@ use super::Node;
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 16] = [
+const COMMANDS: [(&str, &str); 17] = [
     ("help", "lists these commands"),
     (
         "view",
         "shows the cluster, and what this node is doing in it",
     ),
+    ("alarms", "lists what needs an operator, and what to do"),
     ("nodes", "lists the other members"),
     (
         "counters",
@@ -95,6 +97,7 @@ impl Node {
                 lines.splice(at..at, self.disks().iter().map(DiskInfo::to_string));
                 Ok(lines)
             }
+            ["alarms"] => Ok(self.alarms().iter().map(Alarm::to_string).collect()),
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),
             ["counters"] => {
                 let has = [

@@ -1,5 +1,6 @@
 //! What a program and an operator can ask of the disks of a cluster.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -108,12 +109,15 @@ impl Node {
     /// Why the next node should not be stopped now.
     fn danger(&self) -> Option<String> {
         let (view, epoch) = (self.view(), self.shared.standings.borrow().0);
-        let disks = self.disks();
+        let (disks, backups) = (self.disks(), self.shared.tally.backups.load(Relaxed));
         let lacks =
             |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);
         Some(match view.status {
             Status::Serving if !disks.is_empty() && epoch != view.epoch => {
                 "the view changes".to_owned()
+            }
+            Status::Serving if view.members.len() as u64 <= backups => {
+                format!("there are too few nodes for {backups} backups")
             }
             Status::Serving => disks.iter().find(lacks)?.to_string(),
             Status::Syncing => "copies are still being made".to_owned(),

@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::alarms;
 use super::platform::Platform;
 use crate::actors::contain;
 use crate::actors::inbox::Wake;
@@ -79,14 +80,15 @@ impl Life {
     /// of its root.
     pub(super) fn begin(
         shared: Arc<Shared>,
-        claim: Option<(Arc<Claim>, &Platform)>,
+        claim: Option<Arc<Claim>>,
+        platform: &Platform,
         door: Arc<OnceLock<Door>>,
     ) -> Self {
-        let watch = claim.as_ref().map(|(claim, platform)| {
+        let watch = claim.as_ref().map(|claim| {
             ends::tell_start(&shared, platform, claim);
             Watch::start(shared.name.to_string())
         });
-        let claim = claim.map(|(claim, _)| claim);
+        let drain = platform.drain;
         let root = Root {
             shared: Arc::clone(&shared),
         };
@@ -104,7 +106,10 @@ impl Life {
         let root = root.get_cell();
         let (top, asked, gone) = (root.clone(), Arc::clone(&leave), Arc::clone(&for_good));
         tokio::spawn(async move {
-            let (why, for_good, began) = run(&shared, &asked, &gone, root_ended).await;
+            let (why, for_good, began) = tokio::select! {
+                ended = run(&shared, (&asked, drain), &gone, root_ended) => ended,
+                never = alarms::watch(&shared) => match never {},
+            };
             shared.begin_leave();
             let departing = depart(Arc::clone(&shared), why.clone(), for_good);
             let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
@@ -173,7 +178,7 @@ async fn reason(mut ended: watch::Receiver<Option<Stopped>>) -> Stopped {
 /// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves for good, and since when.
 async fn run(
     shared: &Shared,
-    asked: &Notify,
+    (asked, drain): (&Notify, Duration),
     for_good: &AtomicBool,
     root_ended: impl Future<Output = ()>,
 ) -> (Stopped, bool, Instant) {
@@ -184,7 +189,7 @@ async fn run(
     };
     let left = async {
         tokio::select! {
-            () = asked.notified() => {}
+            () = drained(shared, asked, drain) => {}
             () = disk::reached(shared, Ending::Ordered) => {}
         }
         let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
@@ -204,6 +209,15 @@ async fn run(
     };
     error!(node = %shared.name, "this node stops, its inside failed: {reason}");
     (Stopped::Failed(reason), false, Instant::now())
+}
+
+/// Waits until the node is told to leave, and then for the time `drain` if it has answers to give.
+async fn drained(shared: &Shared, asked: &Notify, drain: Duration) {
+    asked.notified().await;
+    shared.drains.store(true, Ordering::Release);
+    if !drain.is_zero() && !shared.refuses.load(Ordering::Acquire) {
+        sleep(drain).await;
+    }
 }
 
 async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {

@@ -18,6 +18,8 @@ pub(super) struct Platform {
     /// How many nodes begin a cluster; 0 if the list of nodes decides that.
     pub(super) begin_with: usize,
     pub(super) disk: Disk,
+    /// How long the node goes on answering when it is told to leave.
+    pub(super) drain: Duration,
     /// For tests: how long the node waits for a folder if the others have everything.
     pub(super) patience: Option<Duration>,
 }

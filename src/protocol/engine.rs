@@ -68,7 +68,7 @@ pub use messages::{
     Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
 pub use selection::{ListedBackup, Page, Selection};
-pub use slots::{CutEnd, PREFETCHED, Records, Stock, Walk};
+pub use slots::{CutEnd, Holdings, PREFETCHED, Records, Stock, Walk};
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;
 pub(crate) use store::queue::Queue;

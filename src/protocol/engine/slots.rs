@@ -44,6 +44,19 @@ pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
 pub use stock::Stock;
 
+/// How many slots of each kind a part has, blanks aside.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Holdings {
+    /// The keys that it owns.
+    pub owned: usize,
+    /// The records that it keeps for their owners.
+    pub kept: usize,
+    /// The other records. Mostly these are of servers at rest.
+    pub loose: usize,
+    /// How many of all these are known to lack copies.
+    pub unsettled: usize,
+}
+
 /// A key whose slot, if there is one, fits the installed view. It is a borrow, so no rule can keep it for a later step.
 #[derive(Clone, Copy)]
 pub(super) struct Swept<'a>(&'a Key);
@@ -283,6 +296,16 @@ impl Slots {
     /// How many servers this part has, owned or copied.
     pub(super) fn servers(&self) -> usize {
         self.inventory.table().len() - self.inventory.table().blanks()
+    }
+
+    pub(super) fn holdings(&self) -> Holdings {
+        let table = self.inventory.table();
+        Holdings {
+            owned: table.count(Role::Owned),
+            kept: table.count(Role::Kept),
+            loose: table.count(Role::Loose),
+            unsettled: self.unsettled(),
+        }
     }
 
     /// How many keys are known to lack copies in this view.

@@ -270,6 +270,7 @@ fn asked(request: &Request) -> Option<String> {
         Operation::Call { call, .. } => Some(value(call)),
         Operation::Delete => Some("delete()".to_owned()),
         Operation::Timers => Some("timers()".to_owned()),
+        Operation::State => Some("state()".to_owned()),
         Operation::Timer | Operation::Whom | Operation::Version | Operation::Import { .. } => None,
     }
 }

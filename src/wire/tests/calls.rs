@@ -38,6 +38,7 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
             },
         ),
         ("list the timers", call::timers()),
+        ("tell the state", call::state()),
         ("take an import", call::import(true, b"a content")),
         (
             "a call with the spans of its caller",

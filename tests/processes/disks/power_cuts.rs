@@ -7,7 +7,7 @@ use super::stage::{ABC, POWER_CUTS, Stage, awaited_by, counter, disk_line};
 use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
-use crate::support::wait_until;
+use crate::support::{wait_for, wait_until};
 
 const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -246,19 +246,22 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
     stage.wait_safe("a");
     stage.cut_power();
     stage.start(&["b", "c"]);
-    // At first calls wait, since the missing node may be about to start.
-    stage.wait_logged("b", "'forget a");
     let eval = |line: &str| {
         let mut command = stage.cluster.sandbox.command(PROGRAM);
         command.env("STATEKEEPER_DATA", stage.data("b"));
         command.args(["--remsh", "b", "--eval", line]);
         run(command, "")
     };
-    let failed = eval("reward_player nobody 1");
-    assert_eq!(failed.code, Some(1), "{failed:?}");
-    let mut quoted = failed.stderr.split('\'');
-    let forget = quoted.find(|text| text.starts_with("forget a"));
-    let done = eval(forget.unwrap_or_else(|| panic!("{failed:?}")));
+    // At first calls wait, since the missing node may be about to start. They wait again when the two have found each other.
+    let forget = wait_for("an error has the command", || {
+        let failed = eval("points nobody");
+        assert_eq!(failed.code, Some(1), "{failed:?}");
+        let mut quoted = failed.stderr.split('\'');
+        quoted
+            .find(|text| text.starts_with("forget a"))
+            .map(str::to_owned)
+    });
+    let done = eval(&forget);
     assert_eq!(done.code, Some(0), "{done:?}");
     stage.check_all();
 }

@@ -3,6 +3,7 @@
 use super::Engine;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::messages::{Copied, Patch, Record};
+use crate::protocol::engine::slots::Holdings;
 use crate::protocol::engine::slots::Own;
 use crate::protocol::engine::store::bases::Bases;
 use crate::protocol::engine::{directory, leave, owner, rest, timers};
@@ -54,6 +55,11 @@ impl Engine {
     /// How many servers this part has, owned or copied.
     pub fn servers(&self) -> usize {
         self.slots.servers()
+    }
+
+    /// The same, by their kind.
+    pub fn holdings(&self) -> Holdings {
+        self.slots.holdings()
     }
 
     /// The keys that this node owns, in no order: to sort millions would take long.

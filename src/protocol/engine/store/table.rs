@@ -17,8 +17,8 @@ pub(crate) struct Table<V> {
     entries: HashTable<Entry<V>>,
     /// How often slots may have gone to other places.
     moves: u32,
-    /// How many slots are [`Role::Blank`].
-    blanks: usize,
+    /// How many slots have each [`Role`].
+    counts: [usize; 4],
 }
 
 /// The kind of a slot. The table knows it without reading the slot.
@@ -74,12 +74,12 @@ impl<V: Tagged> Entry<V> {
         }
     }
 
-    /// Notes the role of its slot, and counts it if it is blank.
-    fn tag(&mut self, blanks: &mut usize) {
+    /// Notes the role of its slot, and counts it under that role.
+    fn tag(&mut self, counts: &mut [usize; 4]) {
         let (before, now) = (self.role(), self.content.1.role());
         self.tagged = self.hash() | (now as u64) << ROLE_BIT;
-        *blanks += usize::from(now == Role::Blank);
-        *blanks -= usize::from(before == Role::Blank);
+        counts[now as usize] += 1;
+        counts[before as usize] -= 1;
     }
 
     fn is_of(&self, key: KeyRef<'_>) -> bool {
@@ -171,12 +171,13 @@ impl<V: Tagged> Table<V> {
             hash_table::Entry::Occupied(mut entry) => {
                 let entry = entry.get_mut();
                 let before = std::mem::replace(&mut entry.content.1, slot);
-                entry.tag(&mut self.blanks);
+                entry.tag(&mut self.counts);
                 Some(before)
             }
             hash_table::Entry::Vacant(entry) => {
                 let entry = entry.insert(Entry::new(key, slot));
-                entry.into_mut().tag(&mut self.blanks);
+                self.counts[entry.get().role() as usize] += 1;
+                entry.into_mut().tag(&mut self.counts);
                 None
             }
         }
@@ -186,7 +187,7 @@ impl<V: Tagged> Table<V> {
         let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
         let found = self.entries.find_entry(spread(key.hash()), is_it);
         let (entry, _) = found.ok()?.remove();
-        self.blanks -= usize::from(entry.role() == Role::Blank);
+        self.counts[entry.role() as usize] -= 1;
         Some(entry.content.1)
     }
 
@@ -235,7 +236,7 @@ impl<V: Tagged> Table<V> {
     ) -> Option<T> {
         let entry = self.entries.get_bucket_mut(place)?;
         let changed = change(&entry.key(), &mut entry.content.1);
-        entry.tag(&mut self.blanks);
+        entry.tag(&mut self.counts);
         Some(changed)
     }
 
@@ -245,7 +246,12 @@ impl<V: Tagged> Table<V> {
 
     /// How many slots are [`Role::Blank`].
     pub(crate) fn blanks(&self) -> usize {
-        self.blanks
+        self.count(Role::Blank)
+    }
+
+    /// How many slots have that role.
+    pub(crate) fn count(&self, role: Role) -> usize {
+        self.counts[role as usize]
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -269,17 +275,17 @@ impl<V: Tagged> Table<V> {
         self.entries.iter().map(|entry| &entry.content.1)
     }
 
-    /// Whether the table has the right role for every slot, and the right count of blanks.
+    /// Whether the table has the right role for every slot, and the right counts.
     pub(crate) fn is_tagged(&self) -> bool {
         let is_true = |entry: &Entry<V>| {
             let key = entry.key();
             key == Key::new(key.kind(), key.name()) && entry.role() == entry.content.1.role()
         };
-        let blanks = self
-            .entries
-            .iter()
-            .filter(|entry| entry.role() == Role::Blank);
-        self.entries.iter().all(is_true) && blanks.count() == self.blanks
+        let mut counts = [0; 4];
+        for entry in &self.entries {
+            counts[entry.role() as usize] += 1;
+        }
+        self.entries.iter().all(is_true) && counts == self.counts
     }
 }
 
@@ -288,7 +294,7 @@ impl<V> Default for Table<V> {
         Self {
             entries: HashTable::new(),
             moves: 0,
-            blanks: 0,
+            counts: [0; 4],
         }
     }
 }

@@ -1,0 +1,45 @@
+//! What the actors of a node note for its vitals and its alarms. No rule reads any of it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
+
+use crate::call::meter::Meters;
+use crate::protocol::types::NodeId;
+use crate::protocol::view::View;
+use crate::sync::lock;
+use crate::vitals::Alarm;
+
+use super::journal::{self, End};
+use super::terms;
+
+/// The notes of one node.
+#[derive(Default)]
+pub(crate) struct Tally {
+    /// Empty until somebody wants the calls to be counted.
+    pub(crate) meters: OnceLock<Meters>,
+    pub(crate) joined: AtomicU64,
+    pub(crate) lost: AtomicU64,
+    /// How many backups each server should have in the latest view.
+    pub(crate) backups: AtomicU64,
+    /// Which members of that view were started with other settings.
+    pub(crate) other_terms: Mutex<Option<String>>,
+    /// The alarms that have begun, and not ended.
+    pub(crate) alarms: Mutex<Vec<Alarm>>,
+}
+
+impl Tally {
+    /// Notes what has changed between two views.
+    pub(super) fn note(&self, before: &View, now: &View, ends: &BTreeMap<NodeId, End>) {
+        self.backups.store(now.terms.backups, Relaxed);
+        *lock(&self.other_terms) = terms::differences(now);
+        if before.cluster != now.cluster {
+            return;
+        }
+        let gone = before.ids().filter(|id| !now.contains(id));
+        let lost = gone.filter(|id| journal::was_lost(id, before, ends));
+        self.lost.fetch_add(lost.count() as u64, Relaxed);
+        let joined = now.ids().filter(|id| !before.contains(id));
+        self.joined.fetch_add(joined.count() as u64, Relaxed);
+    }
+}

@@ -1,0 +1,178 @@
+//! Begins and ends the alarms of a node, and logs both.
+//!
+//! Each alarm has a cause that can be seen at any moment. Some causes are usual for a moment, as when a node joins. Their alarms begin only
+//! when the cause has lasted.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use crate::actors::shared::Shared;
+use crate::error::{CallError, waits_for};
+use crate::info::ViewInfo;
+use crate::log::{info, warn};
+use crate::protocol::members::Status;
+use crate::protocol::types::{Millis, NodeName};
+use crate::sync::lock;
+use crate::vitals::{Alarm, AlarmKind};
+
+/// The target of the lines in the log, for filters.
+const TARGET: &str = "statekeeper::alarm";
+
+/// How often the causes are looked for while the view stays as it is.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a cause lasts before its alarm begins, if it is usual for a moment.
+const USUAL_MAX: Duration = Duration::from_secs(3);
+
+/// How long a new node may be alone, until its operator has connected it.
+const ALONE_MAX: Duration = Duration::from_secs(60);
+
+/// A disk that works is a second behind at most.
+const BEHIND_MAX: Millis = Millis(5_000);
+
+/// The causes that are there, each with the moment at which it was first seen.
+#[derive(Default)]
+struct Causes(Vec<(Alarm, Instant)>);
+
+/// Keeps the alarms of a node up to date, until it is dropped.
+pub(super) async fn watch(shared: &Shared) -> Infallible {
+    let (mut views, mut causes) = (shared.info.subscribe(), Causes::default());
+    let (start, mut should_serve) = (Instant::now(), false);
+    loop {
+        let view = views.borrow_and_update().clone();
+        should_serve |= view.status == Status::Serving || start.elapsed() > ALONE_MAX;
+        let seen = AlarmKind::ALL.iter().filter_map(|kind| {
+            let text = cause(*kind, shared, &view, should_serve)?;
+            Some(Alarm::new(*kind, text))
+        });
+        let now = causes.take(seen.collect(), Instant::now());
+        let before = std::mem::replace(&mut *lock(&shared.tally.alarms), now.clone());
+        for alarm in only_in(&before, &now) {
+            info!(target: TARGET, node = %shared.name, "alarm {} has ended", alarm.kind.name());
+        }
+        for Alarm { kind, text, .. } in only_in(&now, &before) {
+            warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
+        }
+        // The sender lives in `shared`.
+        let _ = timeout(LOOK_EVERY, views.changed()).await;
+    }
+}
+
+impl Causes {
+    /// Takes the causes that are `seen` now, and returns the alarms.
+    fn take(&mut self, seen: Vec<Alarm>, now: Instant) -> Vec<Alarm> {
+        let since_first = |mut alarm: Alarm| {
+            let first = self.0.iter().find(|(first, _)| first.kind == alarm.kind);
+            alarm.since_ms = first.map_or(alarm.since_ms, |(first, _)| first.since_ms);
+            (alarm, first.map_or(now, |(_, at)| *at))
+        };
+        self.0 = seen.into_iter().map(since_first).collect();
+        let lasting = self.0.iter().filter(|(it, at)| now - *at >= delay(it.kind));
+        lasting.map(|(alarm, _)| alarm.clone()).collect()
+    }
+}
+
+fn delay(kind: AlarmKind) -> Duration {
+    match kind {
+        AlarmKind::NoMajority
+        | AlarmKind::CopyMissing
+        | AlarmKind::DiskBehind
+        | AlarmKind::TooMuchWaits => USUAL_MAX,
+        AlarmKind::PossibleLoss
+        | AlarmKind::DiskFull
+        | AlarmKind::OptionsDiffer
+        | AlarmKind::Other => Duration::ZERO,
+    }
+}
+
+/// What is the case, and what to do, if that alarm has a cause now.
+fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) -> Option<String> {
+    match kind {
+        AlarmKind::NoMajority => match view.status {
+            Status::Suspended | Status::Joining => Some(format!(
+                "this node answers nobody: {}",
+                waits_for(&view.waiting_for)
+            )),
+            Status::Alone => should_serve.then(|| CallError::Alone.to_string()),
+            Status::Serving | Status::Syncing | Status::Refusing | Status::Leaving => None,
+        },
+        AlarmKind::PossibleLoss => possible_loss(view),
+        AlarmKind::CopyMissing => copy_missing(view, shared.tally.backups.load(Relaxed)),
+        AlarmKind::DiskFull => shared.writer()?.trouble().map(|trouble| {
+            format!("the disk of this node takes nothing: {trouble}; a power cut would cost all changes since then")
+        }),
+        AlarmKind::DiskBehind => {
+            let standings = shared.standings.borrow();
+            let own = standings.1.iter().find(|it| it.node == shared.name)?;
+            (own.behind? > BEHIND_MAX).then(|| {
+                "the disk of this node is more than 5 s behind, and a power cut would cost as much; see whether it is full, slow or hangs".to_owned()
+            })
+        }
+        AlarmKind::TooMuchWaits => {
+            let is_crowded = shared.parts.iter().any(|part| part.load.is_half_full());
+            is_crowded.then(|| {
+                "more than half of what may wait on this node does, and beyond all of it calls are refused; look for a slow server or node, or ask less".to_owned()
+            })
+        }
+        AlarmKind::OptionsDiffer => lock(&shared.tally.other_terms).clone(),
+        AlarmKind::Other => None,
+    }
+}
+
+fn possible_loss(view: &ViewInfo) -> Option<String> {
+    let vanished = view.possible_loss.iter().flat_map(|(_, nodes)| nodes);
+    let vanished = Vec::from_iter(vanished.map(NodeName::as_str)).join(", ");
+    match view.status {
+        Status::Refusing => Some(
+            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, or type 'accept_loss'".to_owned(),
+        ),
+        _ if view.possible_loss.is_empty() => None,
+        _ => Some(format!(
+            "{vanished} vanished at once, and what only they held is lost; 'accept_loss' ends this alarm"
+        )),
+    }
+}
+
+fn copy_missing(view: &ViewInfo, backups: u64) -> Option<String> {
+    let members = view.members.len() as u64;
+    match view.status {
+        Status::Serving | Status::Syncing if members <= backups => Some(format!(
+            "{members} nodes have no room for a server and {backups} backups; start another one"
+        )),
+        Status::Syncing => Some(
+            "copies are still being made, and one more lost node may cost servers; stop no node until 'wait_safe' has ended".to_owned(),
+        ),
+        _ => None,
+    }
+}
+
+/// The alarms of `these` whose kinds are not among `those`.
+fn only_in<'a>(these: &'a [Alarm], those: &'a [Alarm]) -> impl Iterator<Item = &'a Alarm> {
+    let is_new = |alarm: &&Alarm| those.iter().all(|it| it.kind != alarm.kind);
+    these.iter().filter(is_new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_usual_cause_must_last_and_its_alarm_tells_when_it_began() {
+        let seen = |since_ms| {
+            let kinds = [AlarmKind::CopyMissing, AlarmKind::DiskFull];
+            Vec::from(kinds.map(|kind| Alarm {
+                kind,
+                text: String::new(),
+                since_ms,
+            }))
+        };
+        let (mut causes, start) = (Causes::default(), Instant::now());
+        assert_eq!(causes.take(seen(1), start), seen(1)[1..]);
+        assert_eq!(causes.take(seen(2), start + USUAL_MAX), seen(1));
+        assert_eq!(causes.take(Vec::new(), start + USUAL_MAX), []);
+        assert_eq!(causes.take(seen(3), start + 2 * USUAL_MAX), seen(3)[1..]);
+    }
+}

@@ -1,0 +1,99 @@
+//! Collects the numbers of a node when somebody asks for them, here or on another node.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use crate::call::meter::Meters;
+use crate::clock;
+use crate::door::protocol::written;
+use crate::door::{Answer, Question};
+use crate::encoding;
+use crate::protocol::engine::Holdings;
+use crate::protocol::types::NodeName;
+use crate::sync::lock;
+use crate::vitals::{Alarm, Vitals};
+
+use super::Node;
+
+/// The line with which one node asks another for its vitals. The commands of a program never see it.
+const QUESTION: &str = "statekeeper:vitals";
+
+impl Node {
+    /// The numbers of this node, for a monitoring system. They are collected now; those of its servers are as of the last tick.
+    pub fn vitals(&self) -> Vitals {
+        let (shared, tally) = (&self.shared, &self.shared.tally);
+        let (view, holdings) = (self.view(), self.holdings());
+        let disk = self.disks().into_iter().find(|it| it.node == shared.name);
+        let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
+        Vitals {
+            is_ready: self.is_ready(),
+            epoch: view.epoch.0,
+            members: view.members.len() as u64,
+            backups: tally.backups.load(Relaxed),
+            lease_ms: shared.net().map(|_| clock::ms_of(shared.lease.left())),
+            joined: tally.joined.load(Relaxed),
+            lost: tally.lost.load(Relaxed),
+            awake: holdings.owned as u64,
+            at_rest: holdings.loose as u64,
+            kept: holdings.kept as u64,
+            copies_missing: holdings.unsettled as u64,
+            waiting_calls: shared.parts.iter().map(|it| it.load.clients() as u64).sum(),
+            waiting_bytes: self.waiting_bytes() as u64,
+            crashes: shared.parts[0].this_node.throttles.crashes.total(),
+            disk_behind_ms: behind.map(clock::ms_of),
+            disk_bytes,
+            calls: tally.meters.get().map(Meters::counts).unwrap_or_default(),
+            alarms: self.alarms(),
+        }
+    }
+
+    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached, or runs 0.2.4 or earlier. Each question makes a
+    /// connection of its own, and a member that hangs holds it up: give it a timeout.
+    pub async fn vitals_of(&self, member: &NodeName) -> Option<Vitals> {
+        if member == self.name() {
+            return Some(self.vitals());
+        }
+        let (line, person) = (QUESTION.to_owned(), false);
+        let (question, mut answer) = (written(&Question::Run { line, person }), Vec::new());
+        let net = self.shared.net()?;
+        Box::pin(net.ask(member, &question, &mut answer))
+            .await
+            .ok()?;
+        let lines = postcard::from_bytes::<Answer>(&answer).ok()?.ok()?;
+        encoding::read(&BASE64_STANDARD.decode(lines.first()?).ok()?).ok()
+    }
+
+    /// From now on the node counts and times the calls of its clients, for [`Vitals::calls`].
+    pub fn count_calls(&self) {
+        self.shared.tally.meters.get_or_init(Meters::new);
+    }
+
+    /// What needs an operator now, as this node sees it; the worst comes first. The log tells when each alarm begins and ends. The guide
+    /// has [the list](crate::guide::monitoring#alarms).
+    pub fn alarms(&self) -> Vec<Alarm> {
+        lock(&self.shared.tally.alarms).clone()
+    }
+
+    /// The answer to [`QUESTION`]. None for any other question.
+    pub(super) fn tell_vitals(&self, question: &Question) -> Option<Answer> {
+        if !matches!(question, Question::Run { line, .. } if line == QUESTION) {
+            return None;
+        }
+        let mut bytes = Vec::new();
+        encoding::append(&self.vitals(), &mut bytes).expect("vitals have a form");
+        Some(Ok(vec![BASE64_STANDARD.encode(bytes)]))
+    }
+
+    /// What all parts have together.
+    pub(super) fn holdings(&self) -> Holdings {
+        let parts = self.shared.parts.iter().map(|part| *lock(&part.holdings));
+        parts.fold(Holdings::default(), |all, part| Holdings {
+            owned: all.owned + part.owned,
+            kept: all.kept + part.kept,
+            loose: all.loose + part.loose,
+            unsettled: all.unsettled + part.unsettled,
+        })
+    }
+}

@@ -1,0 +1,178 @@
+//! The numbers and the alarms that a node tells a monitoring system.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use crate::clock::{self, Utc};
+
+/// What one node does at one moment: see [`Node::vitals`](crate::Node::vitals). Counts begin with the start of the node.
+// Nodes of neighbouring releases read these fields by their names.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Vitals {
+    /// Whether the node is [ready](crate::Node::is_ready).
+    pub is_ready: bool,
+    /// The number of its view.
+    pub epoch: u64,
+    /// How many members that view has.
+    pub members: u64,
+    /// How many backups each server should have.
+    pub backups: u64,
+    /// For how long the node may answer without hearing from the others. None if it is solo.
+    pub lease_ms: Option<u64>,
+    /// How many nodes it has seen join.
+    pub joined: u64,
+    /// How many nodes it has seen vanish without leaving.
+    pub lost: u64,
+    /// The servers that live on this node.
+    pub awake: u64,
+    /// Its copies of servers at rest.
+    pub at_rest: u64,
+    /// Its copies of servers that live on other nodes.
+    pub kept: u64,
+    /// How many of all these are known to lack a copy on another node.
+    pub copies_missing: u64,
+    /// The calls of its clients that wait for an answer.
+    pub waiting_calls: u64,
+    /// See [`Node::waiting_bytes`](crate::Node::waiting_bytes).
+    pub waiting_bytes: u64,
+    /// How often a server has crashed here.
+    pub crashes: u64,
+    /// Its disk has all changes that are older than this. None if it has no disk.
+    pub disk_behind_ms: Option<u64>,
+    /// How many bytes its records on the disk take.
+    pub disk_bytes: Option<u64>,
+    /// The calls of its clients, by server type. Empty until [`Node::count_calls`](crate::Node::count_calls) is called.
+    pub calls: Vec<CallCounts>,
+    /// Its alarms.
+    pub alarms: Vec<Alarm>,
+}
+
+/// The calls, reads and deletions that the clients of one node have asked of one server type. Casts and the calls of handlers do not count.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CallCounts {
+    /// The name of the server type.
+    pub server: String,
+    /// How many have begun.
+    pub calls: u64,
+    /// How many of them have failed, and [were not done](crate::Outcome::NotDone).
+    pub not_done: u64,
+    /// How many of them have ended with an [unknown](crate::Outcome::Unknown) outcome.
+    pub unknown: u64,
+    /// Every eighth call is timed. These are the counts of those that took up to each of [`TIMES`](Self::TIMES), and more than the one
+    /// before. The last count is of those that took longer.
+    pub timed: Vec<u64>,
+    /// How long the timed calls took together.
+    pub timed_us: u64,
+}
+
+impl CallCounts {
+    /// The bounds of [`timed`](Self::timed).
+    pub const TIMES: &[Duration] = &[
+        Duration::from_micros(25),
+        Duration::from_micros(100),
+        Duration::from_micros(250),
+        Duration::from_micros(500),
+        Duration::from_millis(1),
+        Duration::from_micros(2_500),
+        Duration::from_millis(5),
+        Duration::from_millis(10),
+        Duration::from_millis(25),
+        Duration::from_millis(100),
+        Duration::from_millis(500),
+        Duration::from_secs(1),
+        Duration::from_secs(5),
+    ];
+}
+
+/// Something that needs an operator, for as long as it lasts: see [`Node::alarms`](crate::Node::alarms).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Alarm {
+    /// Which alarm it is.
+    pub kind: AlarmKind,
+    /// What is the case, and what to do.
+    pub text: String,
+    /// When its cause began, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+impl Alarm {
+    /// When its cause began.
+    pub fn since(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.since_ms)
+    }
+
+    pub(crate) fn new(kind: AlarmKind, text: String) -> Self {
+        let since_ms = clock::now_ms();
+        Self {
+            kind,
+            text,
+            since_ms,
+        }
+    }
+}
+
+/// One line, as shells show it.
+impl fmt::Display for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, since) = (self.kind.name(), Utc(self.since_ms));
+        write!(f, "{name} since {since}: {}", self.text)
+    }
+}
+
+/// The alarms that there are. The page on [monitoring](crate::guide::monitoring#alarms) says what to do about each.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum AlarmKind {
+    /// The node answers nobody, since it reaches too few others.
+    NoMajority,
+    /// More nodes have vanished at once than the backups survive.
+    PossibleLoss,
+    /// Some servers have fewer copies than they should.
+    CopyMissing,
+    /// The disk of this node takes nothing.
+    DiskFull,
+    /// The disk of this node is more than five seconds behind.
+    DiskBehind,
+    /// More than half of what may wait on this node does.
+    TooMuchWaits,
+    /// The members were started with different settings.
+    OptionsDiffer,
+    /// An alarm of a node of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl AlarmKind {
+    /// All that a node of this release raises.
+    pub const ALL: &[Self] = &[
+        Self::NoMajority,
+        Self::PossibleLoss,
+        Self::CopyMissing,
+        Self::DiskFull,
+        Self::DiskBehind,
+        Self::TooMuchWaits,
+        Self::OptionsDiffer,
+    ];
+
+    /// Its name in the log, in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NoMajority => "no_majority",
+            Self::PossibleLoss => "possible_loss",
+            Self::CopyMissing => "copy_missing",
+            Self::DiskFull => "disk_full",
+            Self::DiskBehind => "disk_behind",
+            Self::TooMuchWaits => "too_much_waits",
+            Self::OptionsDiffer => "options_differ",
+            Self::Other => "other",
+        }
+    }
+}
