@@ -170,6 +170,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
         shared: plan.shared,
         threads: Some(plan.threads),
         has_disk: false,
+        has_door: false,
     };
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
     fleet.make(players, 1)?;

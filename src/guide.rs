@@ -14,13 +14,15 @@
 //! 12. [Upgrades](upgrades): the next release, node by node
 //! 13. [Testing](testing): without a cluster, and with losses, splits and retries
 //! 14. [Web servers](web): health, status codes, live lists, a stop in time
-//! 15. [Tracing](self::tracing): follow one request across the nodes
-//! 16. [Running](running): several machines
-//! 17. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 18. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
-//! 19. [Design](design): a system in nine steps
-//! 20. [Programs](programs): a to-do server, a shop, a chat
-//! 21. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 15. [HTTP](http): servers as JSON, for programs in other languages
+//! 16. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
+//! 17. [Tracing](self::tracing): follow one request across the nodes
+//! 18. [Running](running): several machines
+//! 19. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 20. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 21. [Design](design): a system in nine steps
+//! 22. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
+//! 23. [Actors of ractor](ractor) beside the servers, across the nodes
 //!
 //! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
 //! [speed], [how it is checked](checks), [the source](source).
@@ -58,6 +60,8 @@ pages! {
     upgrades,
     testing,
     web,
+    http,
+    monitoring,
     tracing,
     running,
     deploy,

@@ -8,7 +8,7 @@ use syn::UseTree;
 use syn::visit::Visit;
 
 /// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 25] = [
+const LAYERS: [&str; 27] = [
     "panics",
     "sync",
     "log",
@@ -19,6 +19,7 @@ const LAYERS: [&str; 25] = [
     "supervisor",
     "config",
     "info",
+    "vitals",
     "encoding",
     "call",
     "trace",
@@ -31,6 +32,7 @@ const LAYERS: [&str; 25] = [
     "door",
     "actors",
     "node",
+    "http",
     "testing",
     "guide",
     "lib",
@@ -201,7 +203,9 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
             }
         }
         // `pub(crate)` and `pub(super)` name nothing.
-        path.peek()?;
+        // The program has the files of `http` from the library, where they are checked.
+        path.peek()
+            .filter(|name| main == "lib" || *name != "http")?;
         for name in path {
             let next = [&at[..], &[name]].concat();
             if !files.contains_key(&next) {
@@ -248,9 +252,9 @@ fn no_files_use_each_other_in_a_circle() {
 #[test]
 fn the_program_and_the_examples_use_the_api_alone() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for path in [root.join("src/bin"), root.join("examples")]
+    for path in ["src/bin", "src/http", "examples"]
         .iter()
-        .flat_map(|dir| sources(dir))
+        .flat_map(|dir| sources(&root.join(dir)))
     {
         let uses = |(_, line): &(usize, String)| line.contains("statekeeper::protocol");
         assert!(!code(&path).iter().any(uses), "{}", path.display());

@@ -18,6 +18,7 @@ mod deploy;
 mod disks;
 mod hall;
 mod handlers;
+mod http;
 mod large;
 mod life;
 mod overload;

@@ -29,6 +29,8 @@ pub(crate) struct Mode {
     pub(crate) threads: Option<usize>,
     /// Whether the nodes write what they hold to disk.
     pub(crate) has_disk: bool,
+    /// Whether each node has a door for HTTP, and is watched through it.
+    pub(crate) has_door: bool,
 }
 
 /// The nodes, all in one cluster.
@@ -97,8 +99,9 @@ impl Fleet {
             shared,
             threads,
             has_disk,
+            has_door,
         } = self.mode;
-        let role = format!("node {name} {idle_ms} {shared} {has_disk}");
+        let role = format!("node {name} {idle_ms} {shared} {has_disk} {has_door}");
         let process = Process::start(node(&role, &self.dir, threads)?)?;
         self.nodes.push(Running {
             name,

@@ -11,6 +11,7 @@ pub(crate) mod load;
 mod memory;
 pub(crate) mod node;
 pub(crate) mod options;
+pub(crate) mod pairs;
 pub(crate) mod player;
 pub(crate) mod plot;
 #[path = "../../tests/support/process.rs"]

@@ -19,11 +19,15 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
 use futures_util::StreamExt;
 use futures_util::stream::{self, TryStreamExt};
 use statekeeper::config::Config;
+use statekeeper::http::{Http, Service, Token};
 use statekeeper::{Node, ReplyTo, Status, Stopped, ViewInfo};
 use tokio::task::JoinHandle;
+use tower::ServiceExt;
 
 use super::player::{Call, Player, name};
 use super::process::lines;
@@ -39,15 +43,22 @@ type Views = Arc<Mutex<Vec<(u64, usize, bool)>>>;
 /// Plays the role of a node.
 pub(crate) async fn play(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
-        ["node", name, idle_ms, shared, has_disk] => {
-            run(name, idle_ms.parse()?, shared.parse()?, has_disk.parse()?).await
+        ["node", name, idle_ms, shared, has_disk, has_door] => {
+            run(
+                name,
+                idle_ms.parse()?,
+                shared.parse()?,
+                has_disk.parse()?,
+                has_door.parse()?,
+            )
+            .await
         }
         _ => Err(format!("no such role: {role}").into()),
     }
 }
 
 /// Runs the node of that name until its input ends. If `shared`, its players share actors.
-async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool) -> Res<()> {
+async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_door: bool) -> Res<()> {
     let this = std::env::current_exe()?.into_os_string();
     let config = Config {
         call_timeout: Duration::from_secs(60),
@@ -65,6 +76,11 @@ async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool) -> Res<()> 
         builder.register(Player {})
     };
     let node = builder.start().await?;
+    if has_door {
+        let token = Token::load(node.data().ok_or("no data directory")?.join("http-token"))?;
+        let door = Http::new(&node, token.clone()).service();
+        tokio::spawn(look_in(door, token));
+    }
     let views = Views::default();
     let watcher = tokio::spawn(watch(node.clone(), views.clone()));
     println!("up");
@@ -209,5 +225,18 @@ impl Role {
             .try_for_each(|_| async { Ok(()) })
             .await?;
         Ok(())
+    }
+}
+
+/// Asks the door what Prometheus and the page ask.
+async fn look_in(door: Service, token: Token) {
+    loop {
+        for path in ["metrics", "cluster"] {
+            let request = Request::get(format!("http://localhost/{path}?token={}", token.as_str()));
+            let request = request.body(Body::empty()).expect("it is a request");
+            let Ok(response) = door.clone().oneshot(request).await;
+            assert!(response.status().is_success(), "{response:?}");
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }

@@ -2,7 +2,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,6 +15,8 @@ use statekeeper::{Node, NodeBuilder};
 use crate::itself;
 use crate::pasted::{self, is_blank};
 use crate::usage::{USAGES, notes, short_program, usage};
+use crate::values::{address, milliseconds, number};
+use crate::web::options::Options;
 
 /// The one argument of a guardian, which nodes start by themselves.
 pub(crate) const GUARDIAN: &str = "--guardian";
@@ -198,6 +199,16 @@ pub(crate) struct Args {
     )]
     pub(crate) log: Option<Level>,
 
+    /// How the log is written: as text, or as one object of JSON in each line
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "STATEKEEPER_LOG_FORMAT",
+        hide_env_values = true,
+        default_value = "text"
+    )]
+    pub(crate) log_format: LogFormat,
+
     /// How often every member is asked for a sign of life, in milliseconds
     #[arg(long, value_name = "MS", env = "STATEKEEPER_HEARTBEAT", hide_env_values = true, default_value_t = Timings::default().heartbeat.0,
           value_parser = |text: &str| milliseconds(text, 1))]
@@ -275,6 +286,9 @@ pub(crate) struct Args {
     /// For the nodes of --cluster: end when standard input does, so that none outlives its parent
     #[arg(long, hide = true)]
     pub(crate) tied: bool,
+
+    #[command(flatten)]
+    pub(crate) http: Options,
 }
 
 /// What the program does without starting a node.
@@ -347,6 +361,14 @@ impl Level {
     }
 }
 
+/// How the log is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}
+
 impl Args {
     /// Reads a command line, whose first word is the program's name.
     ///
@@ -379,6 +401,7 @@ impl Args {
     pub(crate) fn builder(&self, name: &str) -> NodeBuilder {
         let mut builder = Node::builder(self.config(name))
             .begin_with(self.begin_with.unwrap_or_default())
+            .drain(self.drain())
             .zone(self.zone.clone().unwrap_or_default());
         if let Some(addr) = &self.advertise {
             builder = builder.advertise(addr);
@@ -421,6 +444,11 @@ impl Args {
     /// Whether the node is one of `--cluster` without `--keep`: it looks for no earlier cluster, and nobody waits for it when it has left.
     pub(crate) const fn begins_anew(&self) -> bool {
         (self.cluster.is_some() || self.tied) && !self.keep
+    }
+
+    /// How long the node goes on answering when it is told to stop.
+    pub(crate) fn drain(&self) -> Duration {
+        self.http.drain(self.cluster.is_some())
     }
 
     const fn has_disk(&self) -> bool {
@@ -468,6 +496,9 @@ impl Args {
             ("--no-guardian", self.no_guardian),
             ("--no-crash-files", self.no_crash_files),
             ("--share-actors", self.share_actors),
+            // The first node has the door, whatever the environment says.
+            ("--no-http", true),
+            ("--log-format=json", self.log_format == LogFormat::Json),
             ("--keep", self.keep),
             ("--sure", self.sure),
         ] {
@@ -519,26 +550,6 @@ pub(crate) fn definition() -> Command {
                 true => arg.env(None::<&'static str>),
                 false => arg,
             }
-        })
-}
-
-fn address(text: &str) -> Result<SocketAddr, &'static str> {
-    let wanted = "give an IP address and a port, such as 127.0.0.1:21500, or 0.0.0.0:21500 for all";
-    text.parse().map_err(|_| wanted)
-}
-
-fn milliseconds(text: &str, least: u64) -> Result<u64, String> {
-    let number = text.parse().ok().filter(|number| *number >= least);
-    number.ok_or_else(|| format!("give a number of milliseconds, at least {least}"))
-}
-
-fn number<N: TryFrom<u64>>(text: &str, range: RangeInclusive<u64>) -> Result<N, String> {
-    let number = text.parse().ok().filter(|number| range.contains(number));
-    number
-        .and_then(|number| number.try_into().ok())
-        .ok_or_else(|| match (range.start(), range.end()) {
-            (least, &u64::MAX) => format!("give a number, at least {least}"),
-            (least, most) => format!("give a number from {least} to {most}"),
         })
 }
 

@@ -7,21 +7,23 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStderr, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use statekeeper::Node;
-use statekeeper::NodeName;
-use statekeeper::Status;
+use futures_util::future::BoxFuture;
+use statekeeper::door::{Attached, Question};
+use statekeeper::{Node, NodeName, Status, ViewInfo};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Args;
+use crate::http::Switches;
 use crate::itself;
 use crate::log::Log;
 use crate::render;
+use crate::syntax::quoted;
 use crate::usage::program;
 
 /// How long a child may take until it listens.
@@ -49,22 +51,42 @@ pub(crate) fn listening(node: &Node) -> String {
 
 /// The processes of the other nodes. Dropping this kills them.
 #[derive(Debug)]
-pub(crate) struct Children {
-    list: Vec<Tied>,
-    /// Whether the children are being ended on purpose. If so, their lines are no longer logged.
+pub(crate) struct Children(Arc<Switchboard>);
+
+/// Starts and kills these processes, also for the page and for a drill.
+#[derive(Debug)]
+pub(crate) struct Switchboard {
+    node: Node,
+    args: Args,
+    log: Log,
+    /// The latest process of app_node2, app_node3 and so on.
+    list: Mutex<Vec<Tied>>,
+    /// Whether the children are being ended on purpose. If so, their lines are no longer logged, and none is started.
     muted: Arc<AtomicBool>,
 }
+
+static SWITCHBOARD: OnceLock<Arc<Switchboard>> = OnceLock::new();
 
 #[derive(Debug)]
 struct Tied {
     name: NodeName,
     process: Process,
     stdin: Option<ChildStdin>,
+    /// Whether its end needs no advice: who has ordered it knows how to start it again.
+    is_end_expected: Arc<AtomicBool>,
 }
+
+/// The whole name of a child that listens, or its last line if it has ended before.
+type Started = oneshot::Receiver<Result<String, String>>;
 
 /// A child process, shared with the thread that waits for its end.
 #[derive(Clone, Debug)]
 struct Process(Arc<Mutex<Child>>);
+
+/// The switches of the other nodes, if this process is the first node of a `--cluster` that has begun to serve.
+pub(crate) fn switchboard() -> Option<Arc<Switchboard>> {
+    SWITCHBOARD.get().cloned()
+}
 
 impl Children {
     /// Starts app_node2 to app_nodeN, joins them with `node`, and waits until that cluster serves.
@@ -72,144 +94,224 @@ impl Children {
     /// # Errors
     /// If one of them cannot start or join. Then all of them are killed.
     pub(crate) async fn start(count: u8, node: &Node, args: &Args, log: &Log) -> Result<Self> {
-        let mut children = Self {
-            list: Vec::new(),
+        let children = Self(Arc::new(Switchboard {
+            node: node.clone(),
+            args: args.clone(),
+            log: log.clone(),
+            list: Mutex::default(),
             muted: Arc::default(),
-        };
+        }));
+        let board = &children.0;
         log.line(&listening(node));
-        let own = itself::file();
         let mut starting = Vec::new();
         for number in 2..=count {
-            let mut process = Command::new(&own)
-                .args(args.for_child(&name(number)))
-                // These settings are for this process only.
-                .env_remove("STATEKEEPER_LISTEN")
-                .env_remove("STATEKEEPER_CONNECT")
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .stderr(Stdio::piped())
-                // Ctrl-C at the terminal is meant for the shell alone.
-                .process_group(0)
-                .spawn()
-                .with_context(|| format!("cannot start {}", own.display()))?;
-            let (stdin, stderr) = (process.stdin.take(), process.stderr.take());
-            let (started, listens) = oneshot::channel();
-            let process = Process(Arc::new(Mutex::new(process)));
-            if let Some(stderr) = stderr {
-                let relay = Relay {
-                    name: name(number),
-                    log: log.clone(),
-                    muted: Arc::clone(&children.muted),
-                };
-                let process = process.clone();
-                thread::spawn(move || {
-                    relay.run(stderr, started);
-                    // Reaps the child at once: until then, the child's name still seems to be taken.
-                    process.wait();
-                });
-            }
-            children.list.push(Tied {
-                name: NodeName::new(name(number)),
-                process,
-                stdin,
-            });
-            starting.push(listens);
+            let (child, started) = board.spawn(NodeName::new(name(number)))?;
+            board.list().push(child);
+            starting.push(started);
         }
-        for (child, listens) in children.list.iter_mut().zip(starting) {
-            child.name = match timeout(LISTEN_MAX, listens).await {
-                Ok(Ok(Ok(name))) => NodeName::new(name),
-                Ok(Ok(Err(why))) => bail!("{} could not start: {why}", child.name),
-                Ok(Err(_)) => bail!(
-                    "{0} could not start; '{1} {0}' alone may tell why",
-                    child.name,
-                    program()
-                ),
-                Err(_) => bail!(
-                    "{} does not listen after {LISTEN_MAX:?}; is the machine overloaded?",
-                    child.name
-                ),
-            };
+        for (at, started) in starting.into_iter().enumerate() {
+            let name = board.list()[at].name.clone();
+            let whole = listens(&name, started).await?;
+            board.list()[at].name = whole;
         }
-        for child in &children.list {
-            node.connect(child.name.as_str())
-                .await
-                .with_context(|| format!("cannot join {}", child.name))?;
+        for (name, _) in board.nodes() {
+            let joined = node.connect(name.as_str()).await;
+            joined.with_context(|| format!("cannot join {name}"))?;
         }
-        let deadline = Instant::now() + SERVE_MAX;
-        loop {
-            let view = node.view();
-            if view.status == Status::Serving && view.members.len() == usize::from(count) {
-                break;
-            }
-            if Instant::now() > deadline {
-                bail!(
-                    "the cluster does not serve after {SERVE_MAX:?}: {}",
-                    render::lines(&view).join(", ")
-                );
-            }
-            sleep(LOOK_EVERY).await;
+        let is_whole = |view: &ViewInfo| {
+            view.status == Status::Serving && view.members.len() == usize::from(count)
+        };
+        if timeout(SERVE_MAX, node.wait_for(is_whole)).await.is_err() {
+            let view = render::lines(&node.view()).join(", ");
+            bail!("the cluster does not serve after {SERVE_MAX:?}: {view}");
         }
         let mut processes = format!("{} (process {})", node.name(), std::process::id());
-        for child in &children.list {
+        for child in &*board.list() {
             processes += &format!(", {} ({})", child.name, child.process.child().id());
         }
         log.line(&format!(
             "{count} nodes serve as one cluster: {processes}; 'help' lists the commands, 'quit' ends all of them"
         ));
+        SWITCHBOARD.get_or_init(|| Arc::clone(board));
         Ok(children)
     }
 
     /// Whether all of `members` are processes that end with this one.
     pub(crate) fn are_all_of(&self, members: &[NodeName], me: &NodeName) -> bool {
-        let running: Vec<&NodeName> = self
-            .list
-            .iter()
-            .filter(|child| child.process.is_running())
-            .map(|child| &child.name)
-            .collect();
+        let nodes = self.0.nodes();
+        let is_running =
+            |member: &NodeName| nodes.iter().any(|(name, runs)| name == member && *runs);
         members
             .iter()
-            .all(|member| member == me || running.contains(&member))
+            .all(|member| member == me || is_running(member))
     }
 
     /// No longer logs what the children say: they are about to end, and their complaints about that are no news.
     pub(crate) fn mute(&self) {
-        self.muted.store(true, Ordering::Relaxed);
+        self.0.muted.store(true, Ordering::Relaxed);
     }
 
     /// Ends all children, one after the other, so that each can hand over its data to those that are left. They end all at once
     /// if no node is left that needs the data, or if the first ones have taken the time of the others. What still runs at the
     /// `deadline` is killed.
-    pub(crate) async fn end(&mut self, together: bool, deadline: Instant) {
+    pub(crate) async fn end(&self, together: bool, deadline: Instant) {
         self.mute();
         let now = Instant::now();
         let (all_at_once, deadline) = match together {
             true => (now, deadline.min(now + CHILD_END_MAX)),
             false => (deadline - CHILD_END_MAX, deadline),
         };
-        for child in self.list.iter_mut().rev() {
-            if let Some(mut stdin) = child.stdin.take().filter(|_| together) {
+        let untie = |child: &mut Tied| (child.stdin.take(), child.process.clone());
+        let mut children = Vec::from_iter(self.0.list().iter_mut().map(untie));
+        for (stdin, process) in children.iter_mut().rev() {
+            if let Some(mut stdin) = stdin.take().filter(|_| together) {
                 // This fails only if the child has ended already.
                 let _ = stdin.write_all(TOGETHER);
             }
-            child.process.ended(all_at_once).await;
+            process.ended(all_at_once).await;
         }
-        for child in &self.list {
-            child.process.ended(deadline).await;
-            child.process.kill();
+        for (_, process) in &children {
+            process.ended(deadline).await;
+            process.kill();
         }
     }
 
     /// Kills all children at once.
-    pub(crate) fn kill(&mut self) {
+    pub(crate) fn kill(&self) {
         self.mute();
-        self.list.iter().for_each(|child| child.process.kill());
+        self.0.list().iter().for_each(|child| child.process.kill());
     }
 }
 
 impl Drop for Children {
     fn drop(&mut self) {
         self.kill();
+    }
+}
+
+impl Switches for Switchboard {
+    fn nodes(&self) -> Vec<(NodeName, bool)> {
+        let runs = |child: &Tied| (child.name.clone(), child.process.is_running());
+        self.list().iter().map(runs).collect()
+    }
+
+    fn switch<'a>(&'a self, node: &'a NodeName, on: bool) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            if on {
+                return self
+                    .start_again(node)
+                    .await
+                    .map_err(|why| format!("{why:#}"));
+            }
+            self.expect_end(node);
+            let list = self.list();
+            list.iter()
+                .filter(|it| it.name == *node)
+                .for_each(|it| it.process.kill());
+            Ok(())
+        })
+    }
+
+    fn create<'a>(
+        &'a self,
+        node: &'a NodeName,
+        player: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let door =
+                Attached::to(node.as_str(), self.node.data()).map_err(|why| why.to_string())?;
+            let (line, person) = (format!("reward_player {} 0", quoted(player)), false);
+            let answer = door.ask(&Question::Run { line, person }).await;
+            answer.map_err(|why| why.to_string())?.map(drop)
+        })
+    }
+}
+
+impl Switchboard {
+    /// Notes that this child is about to be killed on purpose.
+    pub(crate) fn expect_end(&self, node: &NodeName) {
+        for child in self.list().iter().filter(|it| it.name == *node) {
+            child.is_end_expected.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Starts a child that has ended, and waits until it is a member.
+    async fn start_again(&self, name: &NodeName) -> Result<()> {
+        let started = {
+            let mut list = self.list();
+            let ended = list
+                .iter_mut()
+                .find(|it| it.name == *name && !it.process.is_running());
+            let Some(ended) = ended.filter(|_| !self.muted.load(Ordering::Relaxed)) else {
+                bail!("{name} runs already, or the cluster ends");
+            };
+            let (child, started) = self.spawn(name.clone())?;
+            *ended = child;
+            started
+        };
+        listens(name, started).await?;
+        let deadline = Instant::now() + SERVE_MAX;
+        // The members may still have to vote its last life out.
+        while let Err(why) = self.node.connect(name.as_str()).await {
+            if Instant::now() > deadline {
+                bail!("{name} runs, and has not joined: {why}");
+            }
+            sleep(10 * LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    fn spawn(&self, name: NodeName) -> Result<(Tied, Started)> {
+        let own = itself::file();
+        let mut process = Command::new(&own)
+            .args(self.args.for_child(name.short()))
+            // These settings are for this process only.
+            .env_remove("STATEKEEPER_LISTEN")
+            .env_remove("STATEKEEPER_CONNECT")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            // Ctrl-C at the terminal is meant for the shell alone.
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot start {}", own.display()))?;
+        let (stdin, stderr) = (process.stdin.take(), process.stderr.take());
+        let child = Tied {
+            name,
+            process: Process(Arc::new(Mutex::new(process))),
+            stdin,
+            is_end_expected: Arc::default(),
+        };
+        let relay = Relay {
+            name: child.name.short().to_owned(),
+            log: self.log.clone(),
+            muted: Arc::clone(&self.muted),
+            is_end_expected: Arc::clone(&child.is_end_expected),
+        };
+        let (process, (tell, started)) = (child.process.clone(), oneshot::channel());
+        thread::spawn(move || {
+            relay.run(stderr.expect("it is piped"), tell);
+            // Reaps the child at once: until then, the child's name still seems to be taken.
+            process.wait();
+        });
+        Ok((child, started))
+    }
+
+    fn list(&self) -> MutexGuard<'_, Vec<Tied>> {
+        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Waits until a child listens, and returns its whole name.
+async fn listens(name: &NodeName, started: Started) -> Result<NodeName> {
+    match timeout(LISTEN_MAX, started).await {
+        Ok(Ok(Ok(whole))) => Ok(NodeName::new(whole)),
+        Ok(Ok(Err(why))) => bail!("{name} could not start: {why}"),
+        Ok(Err(_)) => bail!(
+            "{name} could not start; '{} {name}' alone may tell why",
+            program()
+        ),
+        Err(_) => bail!("{name} does not listen after {LISTEN_MAX:?}; is the machine overloaded?"),
     }
 }
 
@@ -261,8 +363,8 @@ fn options_of(mut arguments: impl Iterator<Item = String>) -> String {
     let mut has_disk = false;
     while let Some(argument) = arguments.next() {
         match &*argument {
-            "--cluster" => drop(arguments.next()),
-            _ if argument.starts_with("--cluster=") => {}
+            "--cluster" | "--http" => drop(arguments.next()),
+            _ if argument.starts_with("--cluster=") || argument.starts_with("--http=") => {}
             "--keep" => has_disk = true,
             "--no-disk" => {}
             _ => options.extend([" ", &argument]),
@@ -279,6 +381,7 @@ struct Relay {
     name: String,
     log: Log,
     muted: Arc<AtomicBool>,
+    is_end_expected: Arc<AtomicBool>,
 }
 
 impl Relay {
@@ -294,8 +397,8 @@ impl Relay {
                 // This fails only if nobody waits any more: this process is about to end.
                 let _ = started.send(Ok(whole.to_owned()));
                 self.say(&line);
-            } else if started.is_none() {
-                self.say(&format!("{}: {line}", self.name));
+            } else if started.is_none() && !self.muted.load(Ordering::Relaxed) {
+                self.log.relay(&self.name, &line);
             }
             last = line;
         }
@@ -305,6 +408,7 @@ impl Relay {
                 let why = last.strip_prefix("error: ").unwrap_or(&last);
                 let _ = started.send(Err(why.to_owned()));
             }
+            None if self.is_end_expected.load(Ordering::Relaxed) => {}
             None => self.say(&format!(
                 "{0} has ended; '{2} {0}{1}' starts it again",
                 self.name,

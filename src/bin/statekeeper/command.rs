@@ -67,6 +67,13 @@ pub(crate) enum Command {
     View,
     /// Show what was refused, and what waits.
     Counters,
+    /// Show what needs an operator.
+    Alarms,
+    /// Lose a node on purpose.
+    Drill {
+        /// Its name. None if any will do.
+        node: Option<String>,
+    },
     /// Kill a player's actor.
     Kill {
         /// Its name.
@@ -295,6 +302,10 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
         (Verb::Forget, [_, ..]) => Some(Command::Forget {
             nodes: arguments.iter().map(text).collect(),
         }),
+        (Verb::Alarms, []) => Some(Command::Alarms),
+        (Verb::Drill, [] | [_]) => Some(Command::Drill {
+            node: arguments.first().map(text),
+        }),
         (Verb::AcceptLoss, []) => Some(Command::AcceptLoss),
         (Verb::WaitSafe, []) => Some(Command::WaitSafe),
         (Verb::StopAll, []) => Some(Command::StopAll),
@@ -312,6 +323,8 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             | Verb::Whereis
             | Verb::View
             | Verb::Counters
+            | Verb::Alarms
+            | Verb::Drill
             | Verb::Kill
             | Verb::DeletePlayer
             | Verb::Export

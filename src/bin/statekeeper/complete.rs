@@ -86,7 +86,7 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
             Candidates::Words(vec![ID.to_owned()])
         }
         (Verb::Import, [_]) => Candidates::Words(vec![REPLACE.to_owned()]),
-        (Verb::Forget, _) => Candidates::Members,
+        (Verb::Forget, _) | (Verb::Drill, []) => Candidates::Members,
         (Verb::Help, []) => Candidates::Words(verbs()),
         (
             Verb::Connect
@@ -99,6 +99,8 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
             | Verb::Whereis
             | Verb::View
             | Verb::Counters
+            | Verb::Alarms
+            | Verb::Drill
             | Verb::Kill
             | Verb::DeletePlayer
             | Verb::Export

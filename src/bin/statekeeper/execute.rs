@@ -8,6 +8,7 @@ use statekeeper::transfer;
 
 use crate::command::{Command, parse};
 use crate::complete::{self, Candidates};
+use crate::drill::{self, victim};
 use crate::syntax::quoted;
 use crate::{players, render};
 
@@ -19,6 +20,9 @@ pub(crate) async fn answer(node: Node, question: Question) -> Answer {
     match question {
         Question::Run { ref line, .. } if line.starts_with(transfer::ORDER) => {
             node.answer(question).await
+        }
+        Question::Run { ref line, .. } if line.starts_with(victim::ORDER) => {
+            victim::answer(&node, &line[victim::ORDER.len()..])
         }
         Question::Run { line, person } => match parse(&line) {
             Ok(Some(command)) => execute(&node, command, person).await,
@@ -90,6 +94,11 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         },
         Command::View => of_every_node(node, "view").await,
         Command::Counters => of_every_node(node, "counters").await.map(render::counters),
+        Command::Alarms => match of_every_node(node, "alarms").await? {
+            none if none.is_empty() && person => one("no alarms".to_owned()),
+            alarms => Ok(alarms),
+        },
+        Command::Drill { node: victim } => drill::run(node, victim).await,
         Command::Kill { player } => match players::kill(node, &player).await {
             Ok(killed) => render::killed(&player, killed)
                 .and_then(one)

@@ -1,5 +1,7 @@
 //! The log: to stderr, and around the prompt while a line is being edited.
 
+mod json;
+
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +13,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-use crate::args::Level;
+use crate::args::{Level, LogFormat};
 
 /// The most lines that wait for the line editor. Further lines are dropped, so that no thread has to wait.
 const WAITING_MAX: usize = 1_000;
@@ -24,15 +26,23 @@ pub(crate) struct Log {
     /// Whether the program's own lines have time and level, as all others. A person at a shell needs neither, and a node of
     /// `--cluster` is read by its parent.
     has_times: bool,
+    /// Whether the program's own lines are JSON.
+    is_json: bool,
 }
 
 impl Log {
     /// Starts the log. An explicit `level` overrides RUST_LOG, and RUST_LOG overrides the default, unless it is empty. By default,
     /// the log has warnings and errors. If the node is one `of_its_own`, and has no shell in a terminal, it also has the nodes that
     /// join and leave.
-    pub(crate) fn start(level: Option<Level>, has_shell: bool, of_its_own: bool) -> Self {
+    pub(crate) fn start(
+        level: Option<Level>,
+        format: LogFormat,
+        has_shell: bool,
+        of_its_own: bool,
+    ) -> Self {
         let log = Self {
             has_times: of_its_own && !has_shell,
+            is_json: of_its_own && format == LogFormat::Json,
             ..Self::default()
         };
         let filter = match level {
@@ -49,11 +59,15 @@ impl Log {
             io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
         let subscriber = tracing_subscriber::fmt()
             .with_env_filter(filter)
-            .with_ansi(colours)
+            .with_ansi(colours && format == LogFormat::Text)
             // Such errors would go to stderr, but writing to stderr is what has failed.
             .log_internal_errors(false)
             .with_writer(log.clone());
-        if subscriber.try_init().is_err() {
+        let started = match format {
+            LogFormat::Text => subscriber.try_init(),
+            LogFormat::Json => subscriber.event_format(json::Json).try_init(),
+        };
+        if started.is_err() {
             log.line("a second logger was refused");
         }
         log
@@ -61,12 +75,31 @@ impl Log {
 
     /// Writes one line, whatever the level.
     pub(crate) fn line(&self, line: &str) {
+        if self.is_json {
+            return self.write(json::line(tracing::Level::INFO, line));
+        }
         let mut text = String::new();
         // A `String` takes everything.
         if self.has_times && SystemTime.format_time(&mut Writer::new(&mut text)).is_ok() {
             text.push_str("  INFO statekeeper: ");
         }
         self.write(format!("{text}{line}\n"));
+    }
+
+    /// Writes a line of the log of another node.
+    pub(crate) fn relay(&self, node: &str, line: &str) {
+        match self.is_json && line.starts_with('{') {
+            true => self.write(format!("{line}\n")),
+            false => self.line(&format!("{node}: {line}")),
+        }
+    }
+
+    /// Writes why the program ends, if the log is JSON. Otherwise it returns false.
+    pub(crate) fn last_error(&self, error: &str) -> bool {
+        if self.is_json {
+            self.write(json::line(tracing::Level::ERROR, error));
+        }
+        self.is_json
     }
 
     /// From now on the line editor prints, above the line that is being edited.
@@ -105,7 +138,7 @@ impl Log {
 
 /// The filter for a level. It passes only errors of ractor, since ractor warns of every connection that ends. `crashes` is
 /// false where a shell shows crashes to its user anyway: then the log only names the file of a crash. `news` is true if there is
-/// no shell to show which nodes join and leave.
+/// no shell to show which nodes join and leave. Whoever sees an alarm begin also sees it end.
 fn filter(level: Level, crashes: bool, news: bool) -> EnvFilter {
     EnvFilter::new(match level {
         Level::Off | Level::Error => level.as_str().to_owned(),
@@ -122,7 +155,7 @@ fn filter(level: Level, crashes: bool, news: bool) -> EnvFilter {
                 "off,statekeeper::crash[{file}]=warn"
             };
             format!(
-                "warn,ractor=error,ractor_cluster=error,statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={news}"
+                "warn,ractor=error,ractor_cluster=error,statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={news},statekeeper::alarm=info"
             )
         }
     })

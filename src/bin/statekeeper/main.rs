@@ -5,6 +5,7 @@
 //!                 ├─ allocator  the option that a node's memory needs
 //!                 ├─ limits     whether the system lets a node have what it needs
 //!                 ├─ cluster    --cluster: more nodes, as child processes
+//!                 ├─ web ─ http  the door for HTTP; `http` is the library's module
 //!                 ├─ service    what systemd is told
 //!                 ├─ signals ─ job   the end, and what the shell that started the program wants
 //!                 └─ shell ─┬─ editor      a terminal
@@ -12,6 +13,7 @@
 //!                           └─ place       the node of this process, or with --remsh another one
 //!                               └─ execute ─┬─ command ─ verb, syntax ─ pasted   a line in, a command out
 //!                                           ├─ complete           what the Tab key offers
+//!                                           ├─ drill              loses a node on purpose
 //!                                           ├─ players            the server type and its interface
 //!                                           └─ render             what a result looks like
 //! ```
@@ -21,8 +23,17 @@ mod args;
 mod cluster;
 mod command;
 mod complete;
+mod drill;
 mod editor;
 mod execute;
+#[path = "../../http/mod.rs"]
+#[allow(
+    dead_code,
+    unreachable_pub,
+    unused_imports,
+    reason = "it is a public module of the library, too"
+)]
+mod http;
 mod input;
 mod itself;
 mod job;
@@ -39,7 +50,9 @@ mod syntax;
 mod task;
 mod transfer;
 mod usage;
+mod values;
 mod verb;
+mod web;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -60,6 +73,7 @@ use crate::place::Place;
 use crate::players::Player;
 use crate::shell::{Ended, complain};
 use crate::signals::Signals;
+use crate::web::Door;
 
 /// How long the shell waits for the node's cluster.
 const FIND_MAX: Duration = Duration::from_secs(3);
@@ -114,7 +128,7 @@ fn main() -> ExitCode {
         allocator::reclaim();
     }
     args.no_shell |= shell::is_unattended();
-    let log = Log::start(args.log, !args.no_shell, !args.tied);
+    let log = Log::start(args.log, args.log_format, !args.no_shell, !args.tied);
     if args.remsh.is_none()
         && let Err(limit) = limits::check(args.threads)
     {
@@ -143,7 +157,9 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            complain(&format!("error: {error:#}"));
+            if !log.last_error(&format!("{error:#}")) {
+                complain(&format!("error: {error:#}"));
+            }
             match error.downcast_ref::<StartError>() {
                 Some(
                     StartError::Name { .. }
@@ -196,7 +212,7 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
 /// One node's life: start, shell, leave. Returns whether all went well.
 async fn run(args: &Args, log: &Log) -> Result<bool> {
     let mut signals = Signals::new().context("cannot heed signals")?;
-    let (node, mut children) = tokio::select! {
+    let (node, children) = tokio::select! {
         started = Box::pin(start(args, log)) => started?,
         // The select has dropped `start` by now, and with it killed the children.
         signal = signals.any() => std::process::exit(signal.code()),
@@ -241,13 +257,13 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         (false, false, None) => END_MAX,
     };
     tokio::select! {
-        left = end(&node, children.as_mut(), leave, patience, ended) => match node.departed().now_or_never() {
+        left = end(&node, children.as_ref(), leave, (args.drain(), patience), ended) => match node.departed().now_or_never() {
             Some(failed @ Stopped::Failed(_)) => Err(failed.into()),
             // None if the leave took too long. Then `end` has reported that.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
         },
         signal = signals.impatience() => {
-            if let Some(children) = &mut children {
+            if let Some(children) = &children {
                 children.kill();
             }
             std::process::exit(signal.code())
@@ -258,6 +274,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
 /// Starts the node, and with `--cluster` also the other nodes.
 async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
     let name = args.name.clone().unwrap_or_else(|| cluster::name(1));
+    let door = Door::listen(&args.http, args.cluster.is_some()).await?;
     let builder = args.builder(&name);
     let builder = match (args.no_players, args.share_actors) {
         (true, _) => builder,
@@ -282,7 +299,10 @@ async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
         Err(_) => builder,
     };
     players::set_sure(args.sure);
+    drill::victim::note_start(args);
     let node = builder.start().await?;
+    // The page of another node shows them, too.
+    node.count_calls();
     #[cfg(debug_assertions)]
     if std::env::var_os("STATEKEEPER_BREAKS_DOWN").is_some() {
         node.break_down();
@@ -291,6 +311,16 @@ async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
         Some(count) => Some(Children::start(count, &node, args, log).await?),
         None => None,
     };
+    let switches = cluster::switchboard().map(|board| board as _);
+    match door.map(|door| door.open(&node, switches)).transpose() {
+        Ok(lines) => lines.iter().flatten().for_each(|line| log.line(line)),
+        Err(error) => {
+            drop(children);
+            // The error of the door is the one to tell.
+            let _ = node.leave().await;
+            return Err(error);
+        }
+    }
     Ok((node, children))
 }
 
@@ -357,12 +387,12 @@ async fn wait(tied: bool, signals: &mut Signals) -> bool {
 /// the end, or the hand-over failed, the result is printed.
 async fn end(
     node: &Node,
-    children: Option<&mut Children>,
+    children: Option<&Children>,
     leave: Leave,
-    patience: Duration,
+    (drain, patience): (Duration, Duration),
     ended: Ended,
 ) -> bool {
-    let deadline = Instant::now() + END_MAX;
+    let (deadline, patience) = (Instant::now() + drain + END_MAX, drain + patience);
     let together = matches!(leave, Leave::Together | Leave::AllForNow);
     if let Some(children) = children.as_ref().filter(|_| together) {
         children.mute();

@@ -7,7 +7,8 @@ use std::num::IntErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures_util::TryStreamExt;
-use serde::{Deserialize, Serialize};
+use serde::de::Visitor;
+use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, LocalServer, Node, ReplyTo, Server, Whereis,
 };
@@ -31,9 +32,39 @@ pub(crate) struct State {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
     /// Add that many points. The amount travels as it was typed, so that a bad amount reaches the player and crashes it there.
-    Reward(String, ReplyTo<Result<i64, Refused>>),
+    Reward(
+        #[serde(deserialize_with = "amount")] String,
+        ReplyTo<Result<i64, Refused>>,
+    ),
     /// Tell the points; none if there is no such player.
     Points(ReplyTo<Option<i64>>),
+}
+
+/// Reads an amount. A client of HTTP sends it as a number.
+fn amount<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    struct Amount;
+
+    impl Visitor<'_> for Amount {
+        type Value = String;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a whole number")
+        }
+
+        fn visit_str<E>(self, text: &str) -> Result<String, E> {
+            Ok(text.to_owned())
+        }
+
+        fn visit_i64<E>(self, number: i64) -> Result<String, E> {
+            Ok(number.to_string())
+        }
+
+        fn visit_u64<E>(self, number: u64) -> Result<String, E> {
+            Ok(number.to_string())
+        }
+    }
+
+    from.deserialize_any(Amount)
 }
 
 /// Why a player does not take a reward. Its points did not change.
@@ -131,13 +162,18 @@ pub(crate) fn set_sure(is_sure: bool) {
     IS_SURE.store(is_sure, Relaxed);
 }
 
+/// What [`set_sure`] has set.
+pub(crate) fn is_sure() -> bool {
+    IS_SURE.load(Relaxed)
+}
+
 /// The handle for a change of a player.
 fn to_change(node: &Node, player: &str, id: Option<u128>) -> Server<Player> {
     let mut player = node.server::<Player>(player);
     if let Some(id) = id {
         player = player.with_id(id);
     }
-    match IS_SURE.load(Relaxed) {
+    match is_sure() {
         true => player.sure(),
         false => player,
     }

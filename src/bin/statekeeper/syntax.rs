@@ -300,3 +300,12 @@ fn unquoted(term: &str) -> Result<(String, bool), String> {
         Some(_) => (term.to_owned(), false),
     })
 }
+
+/// A word as one types it into the shell of the system.
+pub(crate) fn for_sh(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@,=+".contains(c);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

@@ -4,7 +4,6 @@
 mod export;
 mod files;
 mod import;
-mod json;
 mod line;
 mod orders;
 

@@ -23,6 +23,10 @@ pub(crate) enum Verb {
     View,
     /// See [`Command::Counters`](crate::command::Command::Counters).
     Counters,
+    /// See [`Command::Alarms`](crate::command::Command::Alarms).
+    Alarms,
+    /// See [`Command::Drill`](crate::command::Command::Drill).
+    Drill,
     /// See [`Command::Kill`](crate::command::Command::Kill).
     Kill,
     /// See [`Command::DeletePlayer`](crate::command::Command::DeletePlayer).
@@ -75,7 +79,7 @@ impl Entry {
 
 impl Verb {
     /// All commands, in the order of `help`.
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::Connect,
         Self::Ping,
         Self::Nodes,
@@ -86,6 +90,8 @@ impl Verb {
         Self::Whereis,
         Self::View,
         Self::Counters,
+        Self::Alarms,
+        Self::Drill,
         Self::Kill,
         Self::DeletePlayer,
         Self::Export,
@@ -181,6 +187,24 @@ impl Verb {
                 example: "counters",
                 about: "shows players, what waits and was refused",
                 details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+            },
+            Self::Alarms => Entry {
+                name: "alarms",
+                arguments: "",
+                erlang: "alarms().",
+                example: "alarms",
+                about: "lists what needs an operator",
+                details: "Lists the alarms of this node, each with its beginning and what to do. An alarm ends by itself when its cause does.",
+            },
+            Self::Drill => Entry {
+                name: "drill",
+                arguments: "[NODE]",
+                erlang: "drill().",
+                example: "drill",
+                about: "kills a node under load, and reports",
+                details: "Kills another node while a few players of its own are rewarded, and reports how long they waited, whether a \
+                          reward was lost or counted twice, and when all copies were back. It refuses if the cluster could not bear the \
+                          loss. At the end the node runs again, or the report has the line that starts it.",
             },
             Self::Kill => Entry {
                 name: "kill",
@@ -285,10 +309,12 @@ impl Verb {
             | Self::Whereis
             | Self::View
             | Self::Counters
+            | Self::Alarms
             | Self::Help => true,
             Self::Connect
             | Self::Ping
             | Self::RewardPlayer
+            | Self::Drill
             | Self::Kill
             | Self::DeletePlayer
             | Self::Export

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::Version;
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Content, Saved, SavedTimer};
 
-use super::json;
+use crate::http::json;
 
 /// Windows begins some files with this.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

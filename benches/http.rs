@@ -1,0 +1,31 @@
+//! What the door for HTTP costs the calls that do not use it. Each node counts and times its calls, and is asked twice a second for its
+//! metrics and for the vitals of all members, as by Prometheus and an open page. `support/pairs.rs` has the method.
+//!
+//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N]`
+
+#[allow(dead_code, reason = "the other benches use more of it")]
+mod support;
+
+use std::process::ExitCode;
+
+use support::fleet::Mode;
+use support::options::Options;
+use support::{Res, pairs};
+
+/// As in the program.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    support::main(support::node::play, drive)
+}
+
+fn drive() -> Res<()> {
+    let mode = |has_door| Mode {
+        shared: true,
+        has_door,
+        ..Mode::default()
+    };
+    let options = Options::parse(&pairs::OPTIONS, &[])?;
+    pairs::compare(&options, [false, true].map(mode), "the door")
+}

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Sessions for a web server in Python, with its standard library alone. As a program: client.py URL... plays with one."""
+
+import http.client
+import json
+import pathlib
+import sys
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+import uuid
+
+
+class Sessions:
+    """The store behind these addresses. Any of its nodes gives the same answers."""
+
+    def __init__(self, urls, token, patience=10):
+        self.urls, self.token, self.patience = list(urls), token, patience
+
+    def set(self, name, data, ttl_seconds):
+        self._ask("POST", self._path(name), {"Set": {"data": data, "ttl_ms": int(ttl_seconds * 1000)}})
+
+    def get(self, name):
+        """The data, or None. The session does not live longer for that."""
+        state = self._ask("GET", self._path(name))
+        return state and state["data"]
+
+    def touch(self, name):
+        """The data, or None. The time to live begins anew."""
+        return self._ask("POST", self._path(name), "Touch").get("Ok")
+
+    def expire(self, name):
+        self._ask("DELETE", self._path(name))
+
+    def count(self, prefix=""):
+        return self._ask("GET", "/counts/session?" + urllib.parse.urlencode({"prefix": prefix}))
+
+    def list(self, prefix=""):
+        after = ""
+        while after is not None:
+            page = self._ask("GET", "/servers/session?" + urllib.parse.urlencode({"prefix": prefix, "after": after}))
+            yield from page["keys"]
+            after = page["next"]
+
+    def _path(self, name):
+        return "/servers/session/" + urllib.parse.quote(name, safe="")
+
+    def _ask(self, method, path, call=None):
+        """Asks one node after the other. All tries have the same key, so the request counts once."""
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json", "Idempotency-Key": str(uuid.uuid4())}
+        body = None if call is None else json.dumps(call).encode()
+        deadline = time.monotonic() + self.patience
+        while True:
+            request = urllib.request.Request(self.urls[0] + path, body, headers, method=method)
+            try:
+                with urllib.request.urlopen(request, timeout=self.patience) as response:
+                    return json.loads(response.read() or "null")
+            except urllib.error.HTTPError as error:
+                problem = json.load(error)
+                if problem["code"] == "no_server":
+                    return None
+                if error.code not in (429, 503, 504) or time.monotonic() > deadline:
+                    raise RuntimeError(problem["detail"]) from None
+            except (OSError, http.client.HTTPException):
+                if time.monotonic() > deadline:
+                    raise
+            self.urls.append(self.urls.pop(0))
+            time.sleep(0.05)
+
+
+if __name__ == "__main__":
+    sessions = Sessions(sys.argv[1:] or ["http://127.0.0.1:8301"], (pathlib.Path.home() / ".sessions-token").read_text().strip())
+    sessions.set("ann/phone", {"basket": ["tea"]}, ttl_seconds=1800)
+    sessions.set("ann/desk", {"basket": []}, ttl_seconds=1800)
+    sessions.set("bob/phone", {}, ttl_seconds=0.1)
+    print("get:", sessions.get("ann/phone"))
+    print("touch:", sessions.touch("ann/desk"))
+    print("of ann:", sessions.count("ann/"), list(sessions.list("ann/")))
+    sessions.expire("ann/desk")
+    print("expired:", sessions.touch("ann/desk"))
+    while sessions.get("bob/phone") is not None:
+        time.sleep(0.05)
+    print("left:", list(sessions.list()))

@@ -1,0 +1,181 @@
+//! `drill`: loses a node on purpose, under a small load, and reports what that has cost.
+//!
+//! ```text
+//!   may the cluster lose a node? ─► players on that node ─► rewards ─► kill ─► all copies back ─► the node again ─► report
+//!                                                              └── each answer must be one more than the one before ──┘
+//! ```
+//! The node that was asked runs the drill, and is never its victim.
+
+mod load;
+pub(crate) mod victim;
+
+use std::time::Duration;
+
+use statekeeper::{Node, NodeName, Status, ViewInfo};
+use tokio::time::{Instant, timeout};
+
+use self::load::{Counts, Load};
+use self::victim::{Restart, Victim};
+use crate::http::Switches;
+use crate::{cluster, players, render};
+
+/// How long the cluster may take to be safe before the drill, and a member to tell its vitals.
+const READY_MAX: Duration = Duration::from_secs(5);
+/// How long the cluster may take to have all copies again.
+const HEAL_MAX: Duration = Duration::from_secs(120);
+/// How long a service manager may take to start the node again.
+const RETURN_MAX: Duration = Duration::from_secs(30);
+
+/// Runs a drill with that member, or with one that fits. It goes on to its end if the shell gives up.
+pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<String>, String> {
+    let node = node.clone();
+    let drill = tokio::spawn(async move { Box::pin(alone(&node, victim.as_deref())).await });
+    let report = drill.await.unwrap_or_else(|error| Err(error.to_string()));
+    report.map_err(|why| render::error(&why))
+}
+
+/// Two drills at once would lose two nodes. So a drill first takes a player that is named after the view: only one gets its first point,
+/// and its victim ends only in that view.
+async fn alone(node: &Node, victim: Option<&str>) -> Result<Vec<String>, String> {
+    let refused = |why| format!("no drill, nothing was done: {why}");
+    let epoch = bearable(node).await.map_err(refused)?;
+    let victim = Victim::choose(node, victim).await.map_err(refused)?;
+    let turn = format!("drill-of-epoch-{epoch}");
+    match players::reward_player(node, &turn, "1", None).await {
+        Ok(Ok(1)) => {}
+        Ok(_) => {
+            return Err(refused(format!(
+                "another drill runs; if none does, type 'delete_player {turn}'"
+            )));
+        }
+        Err(why) => return Err(refused(why.to_string())),
+    }
+    let report = drill(node, &victim, epoch).await;
+    // If this fails, the view has changed, and the player is in nobody's way.
+    let _ = players::delete(node, &turn, None).await;
+    report
+}
+
+/// Checks that the cluster can lose a node. Returns the epoch in which that holds.
+async fn bearable(node: &Node) -> Result<u64, String> {
+    let view = node.view();
+    if view.members.len() < 3 {
+        let members = view.members.len();
+        return Err(format!(
+            "two nodes must be left to answer, and the cluster has {members}; start or connect more"
+        ));
+    }
+    node.wait_safe(READY_MAX)
+        .await
+        .map_err(|why| why.to_string())?;
+    let view = node.view();
+    for member in &view.members {
+        let vitals = timeout(READY_MAX, node.vitals_of(member))
+            .await
+            .ok()
+            .flatten();
+        let vitals = vitals.ok_or_else(|| {
+            format!("{member} does not tell how it is; see its log, or upgrade it")
+        })?;
+        if let Some(alarm) = vitals.alarms.first() {
+            return Err(format!("{member} has the alarm {alarm}"));
+        }
+        if !vitals.is_ready {
+            return Err(format!(
+                "{member} leaves, or does not serve; try again when 'wait_safe' has ended"
+            ));
+        }
+    }
+    Ok(view.epoch.0)
+}
+
+async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, String> {
+    let name = victim.name();
+    let load = Load::begin(node, victim)
+        .await
+        .map_err(|why| format!("no drill, no node was lost: {why}"))?;
+    let killed = Instant::now();
+    let healed = match victim.kill(epoch).await {
+        Ok(()) => heal(node, epoch, killed).await,
+        Err(why) => Err(format!("{name} was not killed: {why}")),
+    };
+    let counts = load.end().await;
+    let again = start_again(node, victim).await;
+    match (healed, counts) {
+        (Ok(healed), Ok(counts)) if counts.lost + counts.twice == 0 => {
+            Ok(report(name, &counts, healed, again))
+        }
+        (Ok(healed), Ok(counts)) => Err(format!(
+            "THE DRILL HAS FAILED; keep the logs of all nodes, and report this: {}",
+            report(name, &counts, healed, again).join("; ")
+        )),
+        (Err(why), _) | (_, Err(why)) => Err(format!("the drill has broken off: {why}; {again}")),
+    }
+}
+
+/// Waits until the cluster has gone on from the view of that epoch, and has made its copies. Says how long that took since the kill.
+async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
+    let has_gone_on = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
+    let view = timeout(HEAL_MAX, node.wait_for(has_gone_on)).await;
+    let view = view.map_err(|_| "the cluster has not gone on; 'view' says why".to_owned())?;
+    let backups = node.vitals().backups;
+    if view.members.len() as u64 <= backups {
+        return Ok(format!(
+            "a copy is missing until that node is back: the others are too few for {backups} backups"
+        ));
+    }
+    node.wait_safe(HEAL_MAX)
+        .await
+        .map_err(|why| why.to_string())?;
+    Ok(format!("all copies back after {} ms", ms(killed.elapsed())))
+}
+
+/// Brings the victim back, and says how that went.
+async fn start_again(node: &Node, victim: &Victim) -> String {
+    let name = victim.name();
+    let started = match (&victim.restart, cluster::switchboard()) {
+        _ if node.view().members.contains(name) => Ok(()),
+        (Restart::ByParent, Some(board)) => board.switch(name, true).await,
+        (Restart::ByService, _) => {
+            // A container may come back under another host name.
+            let is_back = |member: &NodeName| member.short() == name.short();
+            let back = timeout(
+                RETURN_MAX,
+                node.wait_for(|view| view.members.iter().any(is_back)),
+            );
+            back.await.map(drop).map_err(|_| victim.how_to_start())
+        }
+        _ => Err(victim.how_to_start()),
+    };
+    match started {
+        Ok(()) => match node.wait_safe(HEAL_MAX).await {
+            Ok(()) => format!("{name} runs again"),
+            Err(why) => format!("{name} runs again; {why}"),
+        },
+        Err(advice) => format!("{name} is down: {advice}"),
+    }
+}
+
+fn report(victim: &NodeName, counts: &Counts, healed: String, again: String) -> Vec<String> {
+    let Counts {
+        rewards,
+        lost,
+        twice,
+        longest,
+        moved,
+    } = counts;
+    vec![
+        format!(
+            "killed {victim}, which had {moved} of the drill's {} players",
+            load::PLAYERS
+        ),
+        format!("longest wait for an answer: {} ms", ms(*longest)),
+        format!("{rewards} rewards: {lost} lost, {twice} counted twice"),
+        healed,
+        again,
+    ]
+}
+
+fn ms(time: Duration) -> u128 {
+    time.as_micros().div_ceil(1_000)
+}

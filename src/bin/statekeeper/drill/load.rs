@@ -1,0 +1,158 @@
+//! The load of a drill: a few players of its own, each rewarded with one point after the other. They are deleted at the end.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use statekeeper::Node;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::victim::Victim;
+use crate::players::{self, Call, Player};
+
+pub(super) const PLAYERS: usize = 12;
+
+/// The pause between two rewards of a player.
+const PAUSE: Duration = Duration::from_millis(2);
+/// How long the load runs before the kill, and after all copies are back.
+const CALM: Duration = Duration::from_millis(300);
+/// How long a reward is tried again.
+const RETRIES: Duration = Duration::from_secs(60);
+
+/// What the players have seen together.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub(super) struct Counts {
+    /// How many of them lived on the victim.
+    pub(super) moved: usize,
+    pub(super) rewards: u64,
+    /// The points that an answer has lacked.
+    pub(super) lost: u64,
+    /// The points that an answer had too many.
+    pub(super) twice: u64,
+    /// The longest wait for an answer.
+    pub(super) longest: Duration,
+}
+
+impl Counts {
+    /// Notes the answer to a reward of one point, for a player that had `before`.
+    fn note(&mut self, before: i64, total: i64, waited: Duration) {
+        self.rewards += 1;
+        self.lost += (before + 1 - total).max(0).unsigned_abs();
+        self.twice += (total - before - 1).max(0).unsigned_abs();
+        self.longest = self.longest.max(waited);
+    }
+}
+
+/// A load that runs.
+pub(super) struct Load {
+    node: Node,
+    names: Vec<String>,
+    moved: usize,
+    is_over: watch::Sender<bool>,
+    clients: Vec<JoinHandle<Result<Counts, String>>>,
+}
+
+impl Load {
+    /// Has the victim create the players, and rewards them through `node`.
+    pub(super) async fn begin(node: &Node, victim: &Victim) -> Result<Self, String> {
+        let drill = rand::random::<u32>();
+        let names =
+            Vec::from_iter((1..=PLAYERS).map(|number| format!("drill-{drill:08x}-{number}")));
+        let create = async |name: &String| {
+            victim.ask(format!("reward_player {name} 0")).await?;
+            let at = players::whereis(node, name)
+                .await
+                .map_err(|why| why.to_string())?;
+            Ok::<_, String>(at.and_then(|at| at.node).as_ref() == Some(victim.name()))
+        };
+        let created: Result<Vec<bool>, _> = join_all(names.iter().map(create))
+            .await
+            .into_iter()
+            .collect();
+        let moved = match created {
+            Ok(created) => created.into_iter().filter(|is_there| *is_there).count(),
+            Err(why) => {
+                delete(node, &names).await;
+                return Err(why);
+            }
+        };
+        let is_over = watch::Sender::new(false);
+        let client =
+            |name: &String| tokio::spawn(client(node.clone(), name.clone(), is_over.subscribe()));
+        let clients = names.iter().map(client).collect();
+        sleep(CALM).await;
+        Ok(Self {
+            node: node.clone(),
+            names,
+            moved,
+            is_over,
+            clients,
+        })
+    }
+
+    /// Ends the load, and deletes its players.
+    pub(super) async fn end(self) -> Result<Counts, String> {
+        sleep(CALM).await;
+        self.is_over.send_replace(true);
+        let ended = try_join_all(self.clients).await;
+        delete(&self.node, &self.names).await;
+        let mut all = Counts {
+            moved: self.moved,
+            ..Counts::default()
+        };
+        for counts in ended.map_err(|error| error.to_string())? {
+            let counts = counts?;
+            all.rewards += counts.rewards;
+            all.lost += counts.lost;
+            all.twice += counts.twice;
+            all.longest = all.longest.max(counts.longest);
+        }
+        Ok(all)
+    }
+}
+
+/// Gives a player one point, exactly once, and returns its total.
+async fn reward(node: &Node, name: &str) -> Result<i64, String> {
+    let player = node.server::<Player>(name).retry_for(RETRIES);
+    let answer = player.call(|to| Call::Reward("1".to_owned(), to)).await;
+    answer
+        .map_err(|why| why.to_string())?
+        .map_err(|why| why.to_string())
+}
+
+async fn client(
+    node: Node,
+    name: String,
+    is_over: watch::Receiver<bool>,
+) -> Result<Counts, String> {
+    let (mut counts, mut before) = (Counts::default(), 0);
+    while !*is_over.borrow() {
+        let asked = Instant::now();
+        let total = reward(&node, &name).await?;
+        counts.note(before, total, asked.elapsed());
+        before = total;
+        sleep(PAUSE).await;
+    }
+    Ok(counts)
+}
+
+/// A player that cannot be deleted stays: the drill then reports what is wrong with the cluster.
+async fn delete(node: &Node, names: &[String]) {
+    let delete = async |name: &String| players::delete(node, name, None).await;
+    join_all(names.iter().map(delete)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_must_have_one_point_more_than_the_one_before() {
+        let mut counts = Counts::default();
+        for (before, total) in [(0, 1), (1, 2), (2, 1), (1, 3)] {
+            counts.note(before, total, Duration::ZERO);
+        }
+        assert_eq!((counts.rewards, counts.lost, counts.twice), (4, 2, 1));
+    }
+}

@@ -1,0 +1,175 @@
+//! The node that a drill loses: what the drill asks of it, and what it answers. The two speak through the door for shells.
+
+use std::sync::OnceLock;
+
+use nix::sys::signal::{Signal, raise};
+use statekeeper::door::{Answer, Attached, Question};
+use statekeeper::{Node, NodeName};
+
+use crate::args::Args;
+use crate::http::Switches;
+use crate::syntax::for_sh;
+use crate::{cluster, usage};
+
+/// The first word of the lines of a drill.
+pub(crate) const ORDER: &str = "statekeeper:drill";
+
+/// Who starts the node of this process again.
+static RESTART: OnceLock<Restart> = OnceLock::new();
+
+/// Who starts a node again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Restart {
+    /// Nobody can: it is the first node of `--cluster`, and all others end with it.
+    Never,
+    /// The first node of `--cluster`.
+    ByParent,
+    /// systemd, or what runs its container.
+    ByService,
+    ByHand,
+}
+
+impl Restart {
+    const ALL: [Self; 4] = [Self::Never, Self::ByParent, Self::ByService, Self::ByHand];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Never => "never",
+            Self::ByParent => "parent",
+            Self::ByService => "service",
+            Self::ByHand => "hand",
+        }
+    }
+}
+
+/// A member that may be killed.
+pub(super) struct Victim {
+    door: Attached,
+    pub(super) restart: Restart,
+    /// The line that has started it.
+    line: String,
+}
+
+impl Victim {
+    /// The member of that name, or the last one that fits.
+    pub(super) async fn choose(node: &Node, wanted: Option<&str>) -> Result<Self, String> {
+        let is_wanted =
+            |name: &&NodeName| wanted.is_none_or(|it| it == name.as_str() || it == name.short());
+        let others = node.nodes();
+        let names = Vec::from_iter(others.iter().map(NodeName::as_str)).join(", ");
+        let mut why = format!("name one of the other members: {names}");
+        for name in others.iter().rev().filter(is_wanted) {
+            match Self::of(node, name).await {
+                Ok(victim) => return Ok(victim),
+                Err(reason) => why = reason,
+            }
+        }
+        Err(why)
+    }
+
+    async fn of(node: &Node, name: &NodeName) -> Result<Self, String> {
+        let door = Attached::find(name.as_str(), node.data()).await;
+        let mut victim = Self {
+            door: door.map_err(|why| why.to_string())?,
+            restart: Restart::Never,
+            line: String::new(),
+        };
+        let unknown = || {
+            format!("{name} takes part in no drill: it runs another program; name another member")
+        };
+        let answer = victim.ask(ORDER.to_owned()).await.map_err(|_| unknown())?;
+        let [word, line] = <[String; 2]>::try_from(answer).map_err(|_| unknown())?;
+        let restart = Restart::ALL.into_iter().find(|it| it.word() == word);
+        (victim.restart, victim.line) = (restart.ok_or_else(unknown)?, line);
+        let is_ours = cluster::switchboard()
+            .is_some_and(|board| board.nodes().iter().any(|(it, _)| it == name));
+        match victim.restart {
+            Restart::Never => Err(format!(
+                "the other nodes of --cluster end with {name}; run the drill there"
+            )),
+            Restart::ByParent if !is_ours => Err(format!(
+                "only the first node of --cluster can start {name} again; run the drill there"
+            )),
+            Restart::ByParent | Restart::ByService | Restart::ByHand => Ok(victim),
+        }
+    }
+
+    pub(super) fn name(&self) -> &NodeName {
+        self.door.name()
+    }
+
+    /// Has the node carry out a line of its shell.
+    pub(super) async fn ask(&self, line: String) -> Answer {
+        let answer = self
+            .door
+            .ask(&Question::Run {
+                line,
+                person: false,
+            })
+            .await;
+        let answer = answer.unwrap_or_else(|why| Err(why.to_string()));
+        answer.map_err(|why| why.trim_start_matches("error: ").to_owned())
+    }
+
+    /// Kills the node, if it is in the view of that epoch.
+    pub(super) async fn kill(&self, epoch: u64) -> Result<(), String> {
+        if let Some(board) = cluster::switchboard() {
+            board.expect_end(self.name());
+        }
+        // A node that is killed gives no answer.
+        match self.ask(format!("{ORDER} {epoch}")).await {
+            Ok(refusal) => Err(refusal.concat()),
+            Err(_) => Ok(()),
+        }
+    }
+
+    pub(super) fn how_to_start(&self) -> String {
+        match self.restart {
+            Restart::ByService => {
+                "its service or container has not started it again; start that".to_owned()
+            }
+            Restart::Never | Restart::ByParent | Restart::ByHand => {
+                format!(
+                    "on its machine, with its environment, this starts it: {}",
+                    self.line
+                )
+            }
+        }
+    }
+}
+
+/// Notes how the node of this process was started.
+pub(crate) fn note_start(args: &Args) {
+    let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || std::process::id() == 1;
+    let _ = RESTART.set(match () {
+        () if args.cluster.is_some() => Restart::Never,
+        () if args.tied => Restart::ByParent,
+        () if is_service => Restart::ByService,
+        () => Restart::ByHand,
+    });
+}
+
+/// Carries out the rest of a line that begins with [`ORDER`]: nothing, to tell how this node is started; or an epoch, to end in it.
+pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
+    if epoch.is_empty() {
+        let words = [usage::program()]
+            .into_iter()
+            .chain(std::env::args().skip(1));
+        let line = Vec::from_iter(words.map(|word| for_sh(&word))).join(" ");
+        let dir = std::env::current_dir().unwrap_or_default();
+        let restart = RESTART.get().map_or("", |it| it.word());
+        return Ok(vec![
+            restart.to_owned(),
+            format!("cd {} && {line}", for_sh(&dir.to_string_lossy())),
+        ]);
+    }
+    if epoch.trim().parse() != Ok(node.view().epoch.0) {
+        return Ok(vec!["the view has changed meanwhile; try again".to_owned()]);
+    }
+    if RESTART.get() != Some(&Restart::ByParent) {
+        tracing::warn!(node = %node.name(), "a drill kills this node");
+    }
+    // The first process of a container ignores the signal.
+    let _ = raise(Signal::SIGKILL);
+    std::process::exit(128 + Signal::SIGKILL as i32)
+}

@@ -1,0 +1,194 @@
+//! The cluster at one glance, for the page: each member with its vitals.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::{get, post};
+use futures_util::future::{BoxFuture, join_all};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use statekeeper::{CallCounts, Node, NodeName, Status};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::problem::{Problem, answer};
+
+/// How long a member may take to tell its vitals. The page must go on while one hangs.
+const ASK_MAX: Duration = Duration::from_millis(400);
+
+/// For so long all who ask get the same answer, since each one costs a connection to each member.
+const FRESH: Duration = Duration::from_millis(200);
+
+/// What the page can do with the other nodes of `--cluster`. Each error says why not, and what to do.
+pub trait Switches: Send + Sync {
+    /// The nodes that have a switch, and whether each runs.
+    fn nodes(&self) -> Vec<(NodeName, bool)>;
+
+    /// Kills a node, or starts it.
+    fn switch<'a>(&'a self, node: &'a NodeName, on: bool) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Creates a player on that node, unless it exists. So the page has players to lose there.
+    fn create<'a>(
+        &'a self,
+        node: &'a NodeName,
+        player: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>>;
+}
+
+struct Cluster {
+    node: Node,
+    types: Vec<&'static str>,
+    switches: Option<Arc<dyn Switches>>,
+    start: Instant,
+    /// The last answer, and when it was made.
+    last: Mutex<Option<(Instant, Value)>>,
+}
+
+#[derive(Deserialize)]
+struct OfNode {
+    node_name: String,
+    #[serde(default)]
+    player_name: String,
+}
+
+pub(super) fn routes(
+    node: &Node,
+    types: Vec<&'static str>,
+    switches: Option<Arc<dyn Switches>>,
+) -> Router {
+    let cluster = Cluster {
+        node: node.clone(),
+        types,
+        switches,
+        start: Instant::now(),
+        last: Mutex::default(),
+    };
+    Router::new()
+        .route("/cluster", get(show))
+        .route(
+            "/nodes/{node_name}/kill",
+            post(async |cluster, path| switch(cluster, path, false).await),
+        )
+        .route(
+            "/nodes/{node_name}/start",
+            post(async |cluster, path| switch(cluster, path, true).await),
+        )
+        .route("/nodes/{node_name}/players/{player_name}", post(create))
+        .with_state(Arc::new(cluster))
+}
+
+async fn show(State(cluster): State<Arc<Cluster>>) -> Response {
+    let mut last = cluster.last.lock().await;
+    last.take_if(|(at, _)| at.elapsed() > FRESH);
+    let (_, glance) = match &mut *last {
+        Some(last) => last,
+        none => {
+            let glance = cluster.glance().await;
+            none.insert((Instant::now(), glance))
+        }
+    };
+    answer(glance)
+}
+
+impl Cluster {
+    fn switched(&self) -> Vec<(NodeName, bool)> {
+        self.switches.iter().flat_map(|it| it.nodes()).collect()
+    }
+
+    /// The switches, and the whole name of a node that has one.
+    fn switches_of(&self, node: &str) -> Result<(Arc<dyn Switches>, NodeName), Problem> {
+        let mut names = self.switched().into_iter().map(|(name, _)| name);
+        let name = names.find(|name| name.as_str() == node || name.short() == node);
+        self.switches.clone().zip(name).ok_or_else(|| {
+            let detail =
+                format!("'{node}' has no switch; only the other nodes of --cluster have one");
+            Problem::new(StatusCode::NOT_FOUND, "no_switch", detail)
+        })
+    }
+
+    async fn glance(&self) -> Value {
+        let (view, switched) = (self.node.view(), self.switched());
+        let time_ms = self.start.elapsed().as_millis() as u64;
+        let others = view
+            .waiting_for
+            .iter()
+            .chain(switched.iter().map(|(name, _)| name));
+        let names: BTreeSet<&NodeName> = view.members.iter().chain(others).collect();
+        let describe = async |name: &NodeName| {
+            let is_member = view.members.contains(name);
+            let vitals = match is_member {
+                true => timeout(ASK_MAX, self.node.vitals_of(name))
+                    .await
+                    .ok()
+                    .flatten(),
+                false => None,
+            };
+            let runs = switched
+                .iter()
+                .find(|(it, _)| it == name)
+                .map(|(_, runs)| runs);
+            json!({
+                "name": name.as_str(),
+                "is_member": is_member,
+                "is_leaving": view.leaving.contains(name),
+                "switch": runs.map(|runs| if *runs { "kill" } else { "start" }),
+                "vitals": vitals,
+            })
+        };
+        let bounds = CallCounts::TIMES.iter().map(|time| time.as_micros() as u64);
+        json!({
+            "node": self.node.name().as_str(),
+            "release": env!("CARGO_PKG_VERSION"),
+            "status": word(view.status),
+            "epoch": view.epoch.0,
+            "time_ms": time_ms,
+            "types": self.types,
+            "timed_bounds_us": Vec::from_iter(bounds),
+            "nodes": join_all(names.into_iter().map(&describe)).await,
+        })
+    }
+}
+
+async fn switch(
+    State(cluster): State<Arc<Cluster>>,
+    path: Result<Path<OfNode>, PathRejection>,
+    on: bool,
+) -> Result<StatusCode, Problem> {
+    let Path(of) = path.map_err(Problem::bad)?;
+    let (switches, name) = cluster.switches_of(&of.node_name)?;
+    // A client that hangs up must not leave a node half started.
+    let switched = tokio::spawn(async move { switches.switch(&name, on).await }).await;
+    done(switched.unwrap_or_else(|error| Err(error.to_string())))
+}
+
+async fn create(
+    State(cluster): State<Arc<Cluster>>,
+    path: Result<Path<OfNode>, PathRejection>,
+) -> Result<StatusCode, Problem> {
+    let Path(of) = path.map_err(Problem::bad)?;
+    let (switches, name) = cluster.switches_of(&of.node_name)?;
+    done(switches.create(&name, &of.player_name).await)
+}
+
+fn done(result: Result<(), String>) -> Result<StatusCode, Problem> {
+    let failed = |detail| Problem::new(StatusCode::CONFLICT, "not_switched", detail);
+    result.map(|()| StatusCode::NO_CONTENT).map_err(failed)
+}
+
+fn word(status: Status) -> &'static str {
+    match status {
+        Status::Alone => "alone",
+        Status::Joining => "joining",
+        Status::Serving => "serving",
+        Status::Syncing => "syncing",
+        Status::Refusing => "refusing",
+        Status::Suspended => "suspended",
+        Status::Leaving => "leaving",
+    }
+}

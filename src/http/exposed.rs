@@ -1,0 +1,157 @@
+//! The server types that a door shows, each behind the same functions. Calls come in, and states and answers go out, as plain values.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use axum::http::StatusCode;
+use futures_util::future::BoxFuture;
+use rmpv::Value;
+use serde::Serialize;
+use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Whereis};
+
+use super::problem::Problem;
+use super::{json, loose};
+
+/// How often a request with an id is sent again if its answer gets lost with a node.
+const RESENDS_MAX: usize = 2;
+
+type Reply<'a, T> = BoxFuture<'a, Result<T, Problem>>;
+
+/// One server, as a request names it.
+#[derive(Clone, Copy)]
+pub(super) struct Address<'a> {
+    pub(super) node: &'a Node,
+    pub(super) key: &'a str,
+    pub(super) id: Option<CallId>,
+}
+
+/// A server type whose Rust types are hidden.
+pub(super) trait Exposed: Send + Sync {
+    fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
+    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> Reply<'a, Value>;
+    fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
+    fn delete<'a>(&'a self, at: Address<'a>) -> Reply<'a, bool>;
+    fn whereis<'a>(&'a self, at: Address<'a>) -> Reply<'a, Option<Whereis>>;
+    /// Waits for a later version than `since`, and returns it.
+    fn changed<'a>(
+        &'a self,
+        at: Address<'a>,
+        since: Version,
+    ) -> BoxFuture<'a, Result<Version, CallError>>;
+    fn names(&self, node: &Node, prefix: &str) -> Names;
+    /// The keys of the servers that live on that node, sorted.
+    fn local<'a>(&'a self, node: &'a Node) -> Reply<'a, Vec<String>>;
+}
+
+/// The exposed types, by name.
+#[derive(Default)]
+pub(super) struct Types(BTreeMap<&'static str, Box<dyn Exposed>>);
+
+impl Types {
+    pub(super) fn add<G: GenServer>(&mut self, is_sure: bool) {
+        let of = PhantomData::<fn(G)>;
+        self.0.insert(G::NAME, Box::new(Typed { is_sure, of }));
+    }
+
+    pub(super) fn names(&self) -> Vec<&'static str> {
+        self.0.keys().copied().collect()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<&dyn Exposed, Problem> {
+        self.0.get(name).map(AsRef::as_ref).ok_or_else(|| {
+            let known = self.names().join(", ");
+            let detail = format!("this door has no server type '{name}'; it has: {known}");
+            Problem::new(StatusCode::NOT_FOUND, "no_type", detail)
+        })
+    }
+}
+
+struct Typed<G> {
+    is_sure: bool,
+    of: PhantomData<fn(G)>,
+}
+
+impl<G: GenServer> Typed<G> {
+    fn server(&self, at: Address<'_>) -> Server<G> {
+        let mut server = at.node.server::<G>(at.key);
+        if let Some(id) = at.id {
+            server = server.with_id(id);
+        }
+        if self.is_sure { server.sure() } else { server }
+    }
+
+    fn read(call: &mut Value) -> Result<G::Call, Problem> {
+        loose::read(call).map_err(|reason| {
+            let detail = format!("this is no call of '{}': {reason}", G::NAME);
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", detail)
+        })
+    }
+}
+
+impl<G: GenServer> Exposed for Typed<G> {
+    fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
+        Box::pin(async move {
+            let state = self.server(at).state().await?;
+            state
+                .as_ref()
+                .map(shown)
+                .transpose()
+                .map_err(CallError::Codec)
+        })
+    }
+
+    fn call<'a>(&'a self, at: Address<'a>, mut call: Value) -> Reply<'a, Value> {
+        Box::pin(async move {
+            let (server, mut resends) = (self.server(at), 0);
+            loop {
+                let typed = Self::read(&mut call)?;
+                match server.call::<Value>(|_| typed).await {
+                    Err(CallError::Lost) if at.id.is_some() && resends < RESENDS_MAX => {
+                        resends += 1
+                    }
+                    answer => return Ok(shown(&answer?).map_err(CallError::Answer)?),
+                }
+            }
+        })
+    }
+
+    fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
+        Ok(self.server(at).cast(Self::read(&mut call)?)?)
+    }
+
+    fn delete<'a>(&'a self, at: Address<'a>) -> Reply<'a, bool> {
+        Box::pin(async move { Ok(self.server(at).delete().await?) })
+    }
+
+    fn whereis<'a>(&'a self, at: Address<'a>) -> Reply<'a, Option<Whereis>> {
+        Box::pin(async move { Ok(at.node.whereis::<G>(at.key).await?) })
+    }
+
+    fn changed<'a>(
+        &'a self,
+        at: Address<'a>,
+        mut since: Version,
+    ) -> BoxFuture<'a, Result<Version, CallError>> {
+        Box::pin(async move { self.server(at).changed(&mut since).await.map(|()| since) })
+    }
+
+    fn names(&self, node: &Node, prefix: &str) -> Names {
+        node.names::<G>(prefix)
+    }
+
+    fn local<'a>(&'a self, node: &'a Node) -> Reply<'a, Vec<String>> {
+        Box::pin(async move {
+            let local = node.local::<G>().await?;
+            Ok(local.into_iter().map(|server| server.key).collect())
+        })
+    }
+}
+
+/// A state or an answer in the form that `export` gives it.
+fn shown(value: &impl Serialize) -> Result<Value, String> {
+    let mut bytes = Vec::new();
+    let writer = rmp_serde::Serializer::new(&mut bytes);
+    let written = value.serialize(&mut writer.with_struct_map().with_human_readable());
+    written.map_err(|error| error.to_string())?;
+    json::of_packed(&bytes)
+}

@@ -1,0 +1,195 @@
+//! Decides who gets in, and how many.
+//!
+//! The token alone keeps strangers out, since no browser sends it by itself: there is no cookie. The checks of host and origin also stop a
+//! page of another site that has come by the token. No answer has the headers that would let such a page read it.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::extract::{Request, State};
+use axum::http::header::{
+    AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+};
+use axum::http::uri::Authority;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use tokio::sync::Semaphore;
+
+use super::problem::Problem;
+use super::token::Token;
+
+/// The most requests that are answered at a time. Each may hold a body in memory.
+const REQUESTS_MAX: usize = 512;
+
+/// After a pause, the requests of this time may come at once.
+const BURST: Duration = Duration::from_secs(1);
+
+/// An extension of each response whose request had the token. A web server can prefer such connections.
+#[derive(Clone, Copy, Debug)]
+pub struct Admitted;
+
+/// What all requests pass, but for those about health.
+pub(super) struct Guard {
+    token: Token,
+    takes_any_host: bool,
+    rate: Rate,
+    places: Semaphore,
+}
+
+impl Guard {
+    pub(super) fn new(token: Token, takes_any_host: bool, rate_max: u32) -> Self {
+        Self {
+            token,
+            takes_any_host,
+            rate: Rate::new(rate_max, Instant::now()),
+            places: Semaphore::new(REQUESTS_MAX),
+        }
+    }
+
+    fn admit(&self, request: &Request) -> Result<(), Problem> {
+        // HTTP/2 has the host in the URI.
+        let in_uri = request.uri().authority().map(Authority::as_str);
+        let host = in_uri.or(header(request, &HOST)).unwrap_or_default();
+        if !self.takes_any_host && !is_local(host) {
+            let detail = "this door answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
+            return Err(Problem::new(StatusCode::FORBIDDEN, "other_host", detail));
+        }
+        let is_ours = |origin: &str| {
+            let site = origin.split_once("://").map(|(_, site)| site);
+            site.is_some_and(|site| site.eq_ignore_ascii_case(host))
+        };
+        if request.headers().contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours)
+        {
+            let detail = "pages of other sites may not use this door; a proxy must pass on the header Host as it is";
+            return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
+        }
+        if !shown_token(request).is_some_and(|shown| self.token.is(shown)) {
+            let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the word in the node's token file";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
+        }
+        if !self.rate.admits(Instant::now()) {
+            let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
+            return Err(Problem::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too_fast",
+                detail,
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Passes a request on if it may come in.
+pub(super) async fn check(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let admitted = guard.admit(&request);
+    let mark = admitted.is_ok().then_some(Admitted);
+    let place = admitted.and_then(|()| {
+        let place = guard.places.try_acquire();
+        place.map_err(|_| Problem::busy("requests at a time"))
+    });
+    let mut response = match place {
+        Ok(_place) => next.run(request).await,
+        Err(problem) => problem.into_response(),
+    };
+    if let Some(mark) = mark {
+        response.extensions_mut().insert(mark);
+    }
+    for (name, value) in [
+        (CACHE_CONTROL, "no-store"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        // The address of the page has the token. With `no-referrer`, browsers would send no origin either.
+        (REFERRER_POLICY, "strict-origin"),
+    ] {
+        let headers = response.headers_mut();
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+fn header<'a>(request: &'a Request, name: &HeaderName) -> Option<&'a str> {
+    request.headers().get(name)?.to_str().ok()
+}
+
+/// Another site can make its own name lead here, but none of these.
+fn is_local(host: &str) -> bool {
+    host.parse::<Authority>().is_ok_and(|authority| {
+        let name = authority.host().trim_matches(['[', ']']);
+        name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok()
+    })
+}
+
+/// A browser that opens the page or a stream of events can send no header, so a `GET` may have the token in its query.
+fn shown_token(request: &Request) -> Option<&str> {
+    if let Some((scheme, token)) = header(request, &AUTHORIZATION).and_then(|it| it.split_once(' '))
+        && scheme.eq_ignore_ascii_case("bearer")
+    {
+        return Some(token.trim());
+    }
+    let query = request.uri().query()?;
+    let mut pairs = query.split('&').filter(|_| request.method() == Method::GET);
+    pairs.find_map(|pair| pair.strip_prefix("token="))
+}
+
+/// Spaces requests out: each one books some time, and the bookings may run ahead of the clock by [`BURST`].
+struct Rate {
+    each: Duration,
+    booked_until: Mutex<Instant>,
+}
+
+impl Rate {
+    fn new(per_second: u32, now: Instant) -> Self {
+        Self {
+            each: Duration::from_secs(1) / per_second,
+            booked_until: Mutex::new(now),
+        }
+    }
+
+    fn admits(&self, now: Instant) -> bool {
+        let mut until = self
+            .booked_until
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let next = now.max(*until) + self.each;
+        let has_room = next <= now + BURST;
+        if has_room {
+            *until = next;
+        }
+        has_room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_requests_of_a_second_may_come_at_once_and_no_more() {
+        let start = Instant::now();
+        let rate = Rate::new(10, start);
+        let admitted = |now| (0..100).filter(|_| rate.admits(now)).count();
+        assert_eq!(admitted(start), 10);
+        assert_eq!(admitted(start + BURST / 2), 5);
+        assert_eq!(admitted(start + 60 * BURST), 10);
+    }
+
+    #[test]
+    fn only_names_that_no_other_site_can_have_are_local() {
+        for host in ["localhost", "LocalHost:80", "127.0.0.1:21580", "[::1]:1"] {
+            assert!(is_local(host), "{host}");
+        }
+        for host in [
+            "",
+            "example.org",
+            "localhost.example.org",
+            "127.0.0.1.example.org:80",
+        ] {
+            assert!(!is_local(host), "{host}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! What a platform and a load balancer ask. These requests need no token, so the answers name nobody.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::get;
+use futures_util::FutureExt;
+use statekeeper::Node;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::problem::{self, Problem};
+
+/// A node whose inside takes longer to answer hangs.
+const RESPOND_MAX: Duration = Duration::from_secs(5);
+
+/// An answer of the inside counts for so long. Anybody may ask, and must not keep the parts busy.
+const FRESH: Duration = Duration::from_millis(500);
+
+struct Health {
+    node: Node,
+    /// When the inside has last answered.
+    responded: Mutex<Option<Instant>>,
+}
+
+pub(super) fn routes(node: &Node) -> Router {
+    let health = Health {
+        node: node.clone(),
+        responded: Mutex::default(),
+    };
+    Router::new()
+        .route("/healthz", get(alive))
+        .route("/readyz", get(ready))
+        .method_not_allowed_fallback(problem::no_method)
+        .with_state(Arc::new(health))
+}
+
+async fn alive(State(health): State<Arc<Health>>) -> Result<&'static str, Problem> {
+    let responds = async {
+        let mut responded = health.responded.lock().await;
+        if responded.is_none_or(|at| at.elapsed() > FRESH) {
+            health.node.respond().await;
+            *responded = Some(Instant::now());
+        }
+    };
+    let has_ended = health.node.departed().now_or_never().is_some();
+    match !has_ended && timeout(RESPOND_MAX, responds).await.is_ok() {
+        true => Ok("alive\n"),
+        false => Err(no("this node hangs, or has stopped; start it again")),
+    }
+}
+
+async fn ready(State(health): State<Arc<Health>>) -> Result<&'static str, Problem> {
+    match health.node.is_ready() {
+        true => Ok("ready\n"),
+        false => Err(no(
+            "this node leaves, or does not serve; ask another node; its command 'view' says why",
+        )),
+    }
+}
+
+fn no(detail: &str) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", detail)
+}

@@ -1,0 +1,437 @@
+//! Reads a call from a value that a client in another language has written. The client leaves out the [`ReplyTo`](statekeeper::ReplyTo).
+//!
+//! ```text
+//!   Reward(i64, ReplyTo<_>)         {"Reward": [5]}, or {"Reward": 5}
+//!   Points(ReplyTo<_>)              "Points", or {"Points": []}
+//!   Set { text: String, to: … }     {"Set": {"text": "hi"}}
+//! ```
+//! A `ReplyTo` asks a reader to ignore whatever comes. So in a tuple that is too short, such a question takes no item. A missing field is
+//! noticed by the type and not by the reader. So [`read`] tries once more, with a null under that name.
+
+use std::fmt::Display;
+use std::slice;
+
+use rmpv::Value;
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
+};
+use serde::forward_to_deserialize_any;
+
+/// How many maps of a call are tried as the place of a missing field, the outermost first.
+const MAPS_MAX: usize = 8;
+
+/// Reads a call. `value` is as before afterwards.
+pub(super) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
+    let error = match T::deserialize(Loose(value)) {
+        Ok(call) => return Ok(call),
+        Err(error) => error,
+    };
+    let Error::Missing(field) = error else {
+        return Err(error.to_string());
+    };
+    // A later try has got past the missing `ReplyTo`, and may know what is really wrong.
+    let mut reason = error;
+    for number in 0..MAPS_MAX {
+        let Some(map) = nth_map(value, number) else {
+            break;
+        };
+        map.push((field.into(), Value::Nil));
+        let tried = T::deserialize(Loose(value));
+        nth_map(value, number).and_then(Vec::pop);
+        match tried {
+            Ok(call) => return Ok(call),
+            Err(Error::Missing(other)) if other != field => reason = Error::Missing(other),
+            Err(_) => {}
+        }
+    }
+    Err(reason.to_string())
+}
+
+/// The map of that number among those that are within maps only, level by level.
+fn nth_map(value: &mut Value, number: usize) -> Option<&mut Vec<(Value, Value)>> {
+    let mut next = std::collections::VecDeque::from([value]);
+    for passed in 0.. {
+        let Value::Map(map) = next.pop_front()? else {
+            break;
+        };
+        if passed == number {
+            return Some(map);
+        }
+        let inner = map.iter_mut().map(|(_, value)| value);
+        next.extend(inner.filter(|value| value.is_map()).take(MAPS_MAX));
+    }
+    None
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("missing field `{0}`")]
+    Missing(&'static str),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl de::Error for Error {
+    fn custom<T: Display>(text: T) -> Self {
+        Self::Other(text.to_string())
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Self::Missing(field)
+    }
+}
+
+/// Reads one value.
+#[derive(Clone, Copy)]
+struct Loose<'a>(&'a Value);
+
+/// JSON has only texts as keys, and no numbers of 128 bits. So a text counts as a number where one is wanted.
+macro_rules! numbers {
+    ($($read:ident $visit:ident $number:ty,)*) => { $(
+        fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            let number = match self.0 {
+                Value::String(text) => text.as_str().and_then(|text| text.parse().ok()),
+                Value::Binary(bytes) if size_of::<$number>() == 16 => bytes[..].try_into().ok().map(<$number>::from_be_bytes),
+                _ => None,
+            };
+            match number {
+                Some(number) => visitor.$visit(number),
+                None => self.deserialize_any(visitor),
+            }
+        }
+    )* };
+}
+
+impl<'de> Deserializer<'de> for Loose<'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Nil => visitor.visit_unit(),
+            Value::Boolean(it) => visitor.visit_bool(*it),
+            Value::Integer(it) => match it.as_u64() {
+                Some(it) => visitor.visit_u64(it),
+                None => visitor.visit_i64(it.as_i64().expect("it is negative")),
+            },
+            Value::F32(it) => visitor.visit_f32(*it),
+            Value::F64(it) => visitor.visit_f64(*it),
+            Value::String(it) => match it.as_str() {
+                Some(text) => visitor.visit_borrowed_str(text),
+                None => visitor.visit_borrowed_bytes(it.as_bytes()),
+            },
+            Value::Binary(bytes) | Value::Ext(_, bytes) => visitor.visit_borrowed_bytes(bytes),
+            Value::Array(items) => Items::read(items, items.len(), visitor),
+            Value::Map(pairs) => visitor.visit_map(Pairs(pairs.iter(), &Value::Nil)),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Nil => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Array(items) => Items::read(items, len, visitor),
+            only => Items::read(slice::from_ref(only), len, visitor),
+        }
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_tuple(len, visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        names: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::String(_) => visitor.visit_enum(Variant(self, None)),
+            Value::Map(pairs) if pairs.len() == 1 => {
+                visitor.visit_enum(Variant(Loose(&pairs[0].0), Some(Loose(&pairs[0].1))))
+            }
+            _ => Err(Error::Other(format!(
+                "expected \"NAME\" or {{\"NAME\": …}}, with one of these names: {}",
+                names.join(", ")
+            ))),
+        }
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    numbers! {
+        deserialize_u8 visit_u8 u8, deserialize_u16 visit_u16 u16, deserialize_u32 visit_u32 u32,
+        deserialize_u64 visit_u64 u64, deserialize_u128 visit_u128 u128,
+        deserialize_i8 visit_i8 i8, deserialize_i16 visit_i16 i16, deserialize_i32 visit_i32 i32,
+        deserialize_i64 visit_i64 i64, deserialize_i128 visit_i128 i128,
+    }
+
+    forward_to_deserialize_any! { bool f32 f64 char str string bytes byte_buf unit unit_struct seq map struct identifier }
+}
+
+/// The items of a list or a tuple.
+struct Items<'a> {
+    left: slice::Iter<'a, Value>,
+    /// How many places the type has beyond the items that are left.
+    gaps: usize,
+}
+
+impl<'a> Items<'a> {
+    fn read<V: Visitor<'a>>(items: &'a [Value], len: usize, visitor: V) -> Result<V::Value, Error> {
+        let mut reader = Self {
+            left: items.iter(),
+            gaps: len.saturating_sub(items.len()),
+        };
+        let value = visitor.visit_seq(&mut reader)?;
+        match reader.left.len() {
+            0 => Ok(value),
+            _ => Err(too_many()),
+        }
+    }
+
+    fn take(&mut self) -> Result<Loose<'a>, Error> {
+        let too_few = || Error::Other("a list has too few values".to_owned());
+        self.left.next().map(Loose).ok_or_else(too_few)
+    }
+}
+
+fn too_many() -> Error {
+    Error::Other("a list has too many values".to_owned())
+}
+
+impl<'de> SeqAccess<'de> for Items<'de> {
+    type Error = Error;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
+        let has_place = self.left.len() + self.gaps > 0;
+        has_place.then(|| seed.deserialize(self)).transpose()
+    }
+}
+
+/// Passes questions on to the next item.
+macro_rules! of_next_item {
+    ($($read:ident($($name:ident: $kind:ty),*))*) => { $(
+        fn $read<V: Visitor<'de>>(self, $($name: $kind,)* visitor: V) -> Result<V::Value, Error> {
+            self.take()?.$read($($name,)* visitor)
+        }
+    )* };
+}
+
+/// Reads the next place.
+impl<'de> Deserializer<'de> for &mut Items<'de> {
+    type Error = Error;
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.gaps.checked_sub(1) {
+            Some(gaps) => self.gaps = gaps,
+            // The client must not think that this value has counted.
+            None if !self.take()?.0.is_nil() => return Err(too_many()),
+            None => {}
+        }
+        visitor.visit_unit()
+    }
+
+    of_next_item! {
+        deserialize_any() deserialize_option()
+        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
+        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
+        deserialize_newtype_struct(name: &'static str)
+        deserialize_tuple(len: usize)
+        deserialize_tuple_struct(name: &'static str, len: usize)
+        deserialize_enum(name: &'static str, names: &'static [&'static str])
+    }
+
+    forward_to_deserialize_any! { bool f32 f64 char str string bytes byte_buf unit unit_struct seq map struct identifier }
+}
+
+/// The pairs of a map, and the value of the key that was read last.
+struct Pairs<'a>(slice::Iter<'a, (Value, Value)>, &'a Value);
+
+impl<'de> MapAccess<'de> for Pairs<'de> {
+    type Error = Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Error> {
+        let Some((key, value)) = self.0.next() else {
+            return Ok(None);
+        };
+        self.1 = value;
+        seed.deserialize(Loose(key)).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
+        seed.deserialize(Loose(self.1))
+    }
+}
+
+/// The name of a variant, and its content if the client has given one.
+struct Variant<'a>(Loose<'a>, Option<Loose<'a>>);
+
+impl<'de> EnumAccess<'de> for Variant<'de> {
+    type Error = Error;
+    type Variant = Self;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Error> {
+        Ok((seed.deserialize(self.0)?, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Variant<'de> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        match self.1.map(|content| content.0) {
+            None | Some(Value::Nil) => Ok(()),
+            Some(Value::Array(items)) if items.is_empty() => Ok(()),
+            Some(_) => Err(too_many()),
+        }
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
+        seed.deserialize(self.1.unwrap_or(Loose(&Value::Nil)))
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        match self.1 {
+            Some(content) => content.deserialize_tuple(len, visitor),
+            None => Items::read(&[], len, visitor),
+        }
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, _: &[&str], visitor: V) -> Result<V::Value, Error> {
+        match self.1 {
+            Some(content) => content.deserialize_any(visitor),
+            // The next try cannot add a field to a name.
+            None => visitor
+                .visit_map(Pairs([].iter(), &Value::Nil))
+                .map_err(|error| {
+                    Error::Other(format!(
+                        "{error}; give {{\"NAME\": {{…}}}}, also without fields"
+                    ))
+                }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
+    use statekeeper::ReplyTo;
+
+    use super::*;
+
+    type To = ReplyTo<u8>;
+
+    #[derive(Debug, Deserialize)]
+    #[allow(dead_code, reason = "the tests read the text for debugging")]
+    enum Call {
+        Reward(i64, To),
+        First(To, Option<u8>),
+        Points(To),
+        Ping,
+        Set {
+            to: To,
+            text: String,
+            ttl: Option<u8>,
+        },
+        Get {
+            to: To,
+        },
+        Admin(Tagged),
+        Scores(BTreeMap<u32, (u8, u8)>, u128, To),
+    }
+
+    #[derive(Debug, Deserialize)]
+    #[serde(tag = "op", deny_unknown_fields)]
+    #[allow(dead_code, reason = "the tests read the text for debugging")]
+    enum Tagged {
+        Ban { who: String, to: To },
+    }
+
+    fn call(text: &str) -> String {
+        let mut value: Value = serde_json::from_str(text).expect("it is JSON");
+        let before = value.clone();
+        let call = read::<Call>(&mut value);
+        assert_eq!(value, before);
+        call.map_or_else(|reason| reason, |call| format!("{call:?}"))
+    }
+
+    #[test]
+    fn the_way_back_is_left_out_wherever_it_is() {
+        for (text, wanted) in [
+            (r#"{"Reward":[5]}"#, "Reward(5, ReplyTo)"),
+            (r#"{"Reward":-5}"#, "Reward(-5, ReplyTo)"),
+            (r#"{"Reward":[5,null]}"#, "Reward(5, ReplyTo)"),
+            (r#"{"First":[5]}"#, "First(ReplyTo, Some(5))"),
+            (r#"{"First":[null]}"#, "First(ReplyTo, None)"),
+            (r#""Points""#, "Points(ReplyTo)"),
+            (r#"{"Points":[]}"#, "Points(ReplyTo)"),
+            (r#"{"Ping":[]}"#, "Ping"),
+            (r#"{"Get":{}}"#, "Get { to: ReplyTo }"),
+            (
+                r#"{"Set":{"text":"a"}}"#,
+                r#"Set { to: ReplyTo, text: "a", ttl: None }"#,
+            ),
+            (
+                r#"{"Admin":{"op":"Ban","who":"a"}}"#,
+                r#"Admin(Ban { who: "a", to: ReplyTo })"#,
+            ),
+            (
+                r#"{"Scores":[{"7":[1,2]},"18446744073709551616"]}"#,
+                "Scores({7: (1, 2)}, 18446744073709551616, ReplyTo)",
+            ),
+        ] {
+            assert_eq!(call(text), wanted);
+        }
+    }
+
+    #[test]
+    fn what_is_no_call_is_told_why() {
+        for (text, wanted) in [
+            (r#"{"Reward":[]}"#, "too few"),
+            (r#""Reward""#, "too few"),
+            (r#"{"Reward":[5,6]}"#, "too many"),
+            (r#"{"Reward":[5,null,7]}"#, "too many"),
+            (r#"{"Reward":["five"]}"#, "expected i64"),
+            (r#"{"Reward":[1.5]}"#, "expected i64"),
+            (
+                r#"{"reward":[5]}"#,
+                "unknown variant `reward`, expected one of `Reward`",
+            ),
+            (r#"{"Set":{}}"#, "missing field `text`"),
+            (r#"{"Set":{"text":5}}"#, "expected a string"),
+            (r#""Get""#, "also without fields"),
+            (r#"{"Scores":[{"7":[1]},1]}"#, "too few"),
+            ("[]", "one of these names: Reward"),
+        ] {
+            assert!(call(text).contains(wanted), "{text}: {}", call(text));
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! The two files that the door serves: the page, and the description of all requests.
+
+use axum::Router;
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use axum::response::{Html, IntoResponse};
+use axum::routing::get;
+
+const PAGE: &str = include_str!("page.html");
+const DESCRIPTION: &str = include_str!("openapi.json");
+
+pub(super) fn routes() -> Router {
+    let description = async || ([(CONTENT_TYPE, "application/json")], DESCRIPTION);
+    Router::new()
+        .route("/", get(page))
+        .route("/openapi.json", get(description))
+}
+
+/// The browser runs only the page's own script, loads nothing from elsewhere, and shows the page in no frame of another one.
+async fn page() -> impl IntoResponse {
+    let nonce = format!("{:032x}", rand::random::<u128>());
+    let policy = format!(
+        "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'"
+    );
+    let page = PAGE.replacen("<script>", &format!("<script nonce=\"{nonce}\">"), 1);
+    ([(CONTENT_SECURITY_POLICY, policy)], Html(page))
+}

@@ -1,0 +1,138 @@
+//! Errors as problem details (RFC 9457). Each says what happened, what to do, and in `outcome` whether anything has changed.
+
+use std::fmt::Display;
+
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use statekeeper::{CallError, Outcome};
+
+/// The most characters of a detail, which may repeat what the client has sent.
+const DETAIL_MAX: usize = 2_000;
+
+/// Why a request has no answer.
+#[derive(Debug)]
+pub(super) struct Problem {
+    status: StatusCode,
+    /// A word for programs. It never changes.
+    code: &'static str,
+    detail: String,
+    outcome: Outcome,
+}
+
+impl Problem {
+    /// A request that has changed nothing.
+    pub(super) fn new(status: StatusCode, code: &'static str, detail: impl Display) -> Self {
+        Self {
+            status,
+            code,
+            detail: detail.to_string().chars().take(DETAIL_MAX).collect(),
+            outcome: Outcome::NotDone,
+        }
+    }
+
+    /// A request that the client must change.
+    pub(super) fn bad(detail: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
+    }
+
+    /// The door has as many of these as it may have.
+    pub(super) fn busy(what: &str) -> Self {
+        let detail = format!("this node has too many {what}; try again, or ask another node");
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
+    }
+}
+
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Self {
+        let code = match error {
+            CallError::Alone
+            | CallError::Suspended(_)
+            | CallError::OtherCookie(_)
+            | CallError::PossibleLoss(_)
+            | CallError::Leaving => "not_serving",
+            CallError::Crashed(_) => "crashed",
+            CallError::Failed(_) => "failed",
+            CallError::Loop => "loop",
+            CallError::Unknown { .. } | CallError::Lost => "unknown_outcome",
+            CallError::Overloaded => "overloaded",
+            CallError::Full => "full",
+            CallError::Key(_) => "bad_request",
+            CallError::NotHosted => "not_hosted",
+            CallError::Codec(_) => "unreadable",
+            CallError::Answer(_) => "answer_lost",
+        };
+        let advice = match error {
+            CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
+            CallError::Crashed(_) | CallError::Failed(_) => {
+                "; the server goes on with its state from before the call; change the call, or its handler"
+            }
+            _ => "",
+        };
+        let status = StatusCode::from_u16(error.http_status()).expect("it is a status");
+        Self {
+            outcome: error.outcome(),
+            ..Self::new(status, code, format_args!("{error}{advice}"))
+        }
+    }
+}
+
+/// Without a `type`, the title is that of the status.
+#[derive(Serialize)]
+struct Details<'a> {
+    title: &'static str,
+    status: u16,
+    code: &'static str,
+    detail: &'a str,
+    outcome: &'static str,
+}
+
+impl Problem {
+    /// The details, as one line of JSON.
+    pub(super) fn to_json(&self) -> String {
+        let details = Details {
+            title: self.status.canonical_reason().unwrap_or_default(),
+            status: self.status.as_u16(),
+            code: self.code,
+            detail: &self.detail,
+            outcome: match self.outcome {
+                Outcome::NotDone => "not_done",
+                Outcome::Unknown => "unknown",
+                Outcome::Done => "done",
+            },
+        };
+        serde_json::to_string(&details).expect("JSON has texts and numbers")
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let kind = [(CONTENT_TYPE, "application/problem+json")];
+        let mut response = (self.status, kind, self.to_json() + "\n").into_response();
+        let header = match self.status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),
+            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
+            _ => return response,
+        };
+        let value = HeaderValue::from_static(header.1);
+        response.headers_mut().insert(header.0, value);
+        response
+    }
+}
+
+pub(super) async fn no_route() -> Problem {
+    let detail = "there is nothing at this path; /openapi.json lists all paths; a '/' in a key is written %2F";
+    Problem::new(StatusCode::NOT_FOUND, "no_route", detail)
+}
+
+pub(super) async fn no_method(method: Method) -> Problem {
+    let detail = format!("this path does not take {method}; the header Allow lists what it takes");
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "no_route", detail)
+}
+
+/// A successful answer in JSON. It ends with a line break, for people at a terminal.
+pub(super) fn answer(value: &impl Serialize) -> Response {
+    let text = serde_json::to_string(value).expect("our answers have only what JSON has");
+    ([(CONTENT_TYPE, "application/json")], text + "\n").into_response()
+}

@@ -1,0 +1,382 @@
+//! The requests to servers: read, call, cast, delete, list, find, and follow.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, stream};
+use rmpv::Value;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use statekeeper::{CallId, Node, NodeName, Status, Version, ViewInfo};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+
+use super::exposed::{Address, Types};
+use super::json;
+use super::problem::{Problem, answer};
+
+/// The most bytes of a body.
+const BODY_MAX: usize = 1 << 20;
+/// How long a client may take to send a body.
+const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+/// The most bytes of an `Idempotency-Key`.
+const ID_MAX: usize = 255;
+/// How many names a page has, by default and at most.
+const PAGE: usize = 100;
+const PAGE_MAX: usize = 1_000;
+/// The most lists that are made at a time. For each, all nodes look at all their names.
+const LISTS_MAX: usize = 4;
+/// How long a further list waits for its turn.
+const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The most keys in one question for places.
+const PLACES_MAX: usize = 256;
+/// The most streams of changes at a time.
+const STREAMS_MAX: usize = 512;
+/// The least time between two events of a stream. Changes meanwhile make one event.
+const EVENT_PAUSE: Duration = Duration::from_millis(20);
+
+struct Servers {
+    node: Node,
+    types: Types,
+    lists: Semaphore,
+    streams: Arc<Semaphore>,
+}
+
+type Shared = State<Arc<Servers>>;
+
+/// The routes of a program may have parameters around ours, so these have names.
+#[derive(Deserialize)]
+struct OfType {
+    server_type: String,
+}
+
+#[derive(Deserialize)]
+struct OfServer {
+    server_type: String,
+    server_key: String,
+}
+
+/// A misspelt prefix must not select all servers, so other parameters are refused.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Listing {
+    prefix: String,
+    after: String,
+    limit: Option<usize>,
+    here: bool,
+    #[serde(rename = "token")]
+    _token: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Counting {
+    prefix: String,
+    #[serde(rename = "token")]
+    _token: String,
+}
+
+pub(super) fn routes(node: &Node, types: Types) -> Router {
+    let servers = Servers {
+        node: node.clone(),
+        types,
+        lists: Semaphore::new(LISTS_MAX),
+        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+    };
+    Router::new()
+        .route("/servers/{server_type}", get(list))
+        .route(
+            "/servers/{server_type}/{server_key}",
+            get(read).post(call).delete(delete),
+        )
+        .route("/servers/{server_type}/{server_key}/cast", post(cast))
+        .route("/servers/{server_type}/{server_key}/changes", get(changes))
+        .route("/counts/{server_type}", get(count))
+        .route("/places/{server_type}", post(places))
+        .with_state(Arc::new(servers))
+}
+
+impl Servers {
+    fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
+        let node = &self.node;
+        Address { node, key, id }
+    }
+
+    /// Makes a list when it has its turn.
+    async fn in_turn<T>(
+        &self,
+        list: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let turn = timeout(LIST_WAIT_MAX, self.lists.acquire()).await;
+        let _turn = turn.map_err(|_| Problem::busy("lists to make"))?;
+        list.await
+    }
+}
+
+async fn read(
+    State(s): Shared,
+    path: Result<Path<OfServer>, PathRejection>,
+) -> Result<Response, Problem> {
+    let of = parameters(path)?;
+    let exposed = s.types.get(&of.server_type)?;
+    let state = exposed.state(s.at(&of.server_key, None)).await?;
+    Ok(answer(&state.ok_or_else(|| no_server(&of))?))
+}
+
+async fn call(
+    State(s): Shared,
+    path: Result<Path<OfServer>, PathRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let of = parameters(path)?;
+    let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
+    let call = call_of(&headers, body).await?;
+    Ok(answer(&exposed.call(s.at(&of.server_key, id), call).await?))
+}
+
+async fn cast(
+    State(s): Shared,
+    path: Result<Path<OfServer>, PathRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, Problem> {
+    let of = parameters(path)?;
+    let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
+    let call = call_of(&headers, body).await?;
+    exposed.cast(s.at(&of.server_key, id), call)?;
+    Ok(StatusCode::ACCEPTED)
+}
+
+async fn delete(
+    State(s): Shared,
+    path: Result<Path<OfServer>, PathRejection>,
+    headers: HeaderMap,
+) -> Result<StatusCode, Problem> {
+    let of = parameters(path)?;
+    // A client that has used this key for a call must not get the answer of that call.
+    let id = id_of(&headers)?.map(|id| CallId::from(("delete", id)));
+    let exposed = s.types.get(&of.server_type)?;
+    match exposed.delete(s.at(&of.server_key, id)).await? {
+        true => Ok(StatusCode::NO_CONTENT),
+        false => Err(no_server(&of)),
+    }
+}
+
+async fn list(
+    State(s): Shared,
+    path: Result<Path<OfType>, PathRejection>,
+    query: Result<Query<Listing>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let exposed = s.types.get(&parameters(path)?.server_type)?;
+    let Query(wanted) = query.map_err(Problem::bad)?;
+    let limit = wanted.limit.unwrap_or(PAGE);
+    if !(1..=PAGE_MAX).contains(&limit) {
+        return Err(Problem::bad(format_args!(
+            "the limit must be 1 to {PAGE_MAX}"
+        )));
+    }
+    // One more name tells whether there is a next page.
+    let listed = s.in_turn(async {
+        if !wanted.here {
+            let names = exposed.names(&s.node, &wanted.prefix);
+            return Ok(names.page(&wanted.after, limit + 1).await?);
+        }
+        let local = exposed.local(&s.node).await?.into_iter();
+        let keys = local.filter(|key| key.starts_with(&wanted.prefix) && *key > wanted.after);
+        Ok(keys.take(limit + 1).collect())
+    });
+    let mut keys: Vec<String> = listed.await?;
+    let has_more = keys.len() > limit;
+    keys.truncate(limit);
+    let next = keys.last().filter(|_| has_more);
+    Ok(answer(&json!({ "keys": keys, "next": next })))
+}
+
+async fn count(
+    State(s): Shared,
+    path: Result<Path<OfType>, PathRejection>,
+    query: Result<Query<Counting>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let exposed = s.types.get(&parameters(path)?.server_type)?;
+    let names = exposed.names(&s.node, &query.map_err(Problem::bad)?.prefix);
+    Ok(answer(
+        &s.in_turn(async { Ok(names.count().await?) }).await?,
+    ))
+}
+
+async fn places(
+    State(s): Shared,
+    path: Result<Path<OfType>, PathRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let exposed = s.types.get(&parameters(path)?.server_type)?;
+    let keys: Vec<String> = json_of(&headers, body).await?;
+    if keys.len() > PLACES_MAX {
+        return Err(Problem::bad(format_args!(
+            "ask for {PLACES_MAX} keys at most"
+        )));
+    }
+    let found = try_join_all(keys.iter().map(|key| exposed.whereis(s.at(key, None)))).await?;
+    let places = found.iter().map(|found| {
+        found.as_ref().map(|at| {
+            let keepers = Vec::from_iter(at.keepers.iter().map(NodeName::as_str));
+            let owner = at.node.as_ref().map(NodeName::as_str);
+            json!({ "owner": owner, "keepers": keepers, "version": at.version })
+        })
+    });
+    Ok(answer(&Vec::from_iter(places)))
+}
+
+async fn changes(
+    State(s): Shared,
+    path: Result<Path<OfServer>, PathRejection>,
+) -> Result<Response, Problem> {
+    let of = parameters(path)?;
+    let place = Arc::clone(&s.streams).try_acquire_owned();
+    let place = place.map_err(|_| Problem::busy("streams of changes"))?;
+    // The first read gives a wrong name, or a node that does not serve, the status that a stream cannot have later.
+    let exposed = s.types.get(&of.server_type)?;
+    exposed.state(s.at(&of.server_key, None)).await?;
+    let follower = Follower {
+        servers: Arc::clone(&s),
+        of,
+        seen: Version::default(),
+        told: None,
+        _place: place,
+    };
+    let events = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
+    let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
+    // Otherwise nginx would hold the events back.
+    Ok(([("x-accel-buffering", "no")], events).into_response())
+}
+
+/// One stream of changes. It reads only when the client has taken the event before, so nothing piles up for a slow one.
+struct Follower {
+    servers: Arc<Servers>,
+    of: OfServer,
+    seen: Version,
+    /// The state in the last event.
+    told: Option<Option<Value>>,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Follower {
+    /// None ends the stream: the node leaves, ceases to serve, or cannot read the state. The next request of the client is told why.
+    async fn next(&mut self) -> Option<Event> {
+        let servers = Arc::clone(&self.servers);
+        let has_ceased =
+            |view: &ViewInfo| !matches!(view.status, Status::Serving | Status::Syncing);
+        tokio::select! {
+            event = self.next_change() => event,
+            _ = servers.node.wait_for(has_ceased) => None,
+        }
+    }
+
+    async fn next_change(&mut self) -> Option<Event> {
+        let exposed = self.servers.types.get(&self.of.server_type).ok()?;
+        let at = self.servers.at(&self.of.server_key, None);
+        loop {
+            if self.told.is_some() {
+                sleep(EVENT_PAUSE).await;
+            }
+            let version = exposed.changed(at, self.seen).await.ok()?;
+            let state = match exposed.state(at).await {
+                Ok(state) => state,
+                // Its node may be lost just now.
+                Err(error) if error.is_temporary() && self.told.is_some() => continue,
+                Err(_) => return None,
+            };
+            self.seen = version;
+            if self.told.as_ref() != Some(&state) {
+                let name = if state.is_some() { "state" } else { "absent" };
+                let text = serde_json::to_string(&state).ok()?;
+                self.told = Some(state);
+                return Some(Event::default().event(name).data(text));
+            }
+        }
+    }
+}
+
+fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
+    let bad = |_| Problem::bad("type and key must be UTF-8, with %XX for special characters");
+    path.map(|Path(parameters)| parameters).map_err(bad)
+}
+
+fn no_server(of: &OfServer) -> Problem {
+    let detail = format!(
+        "there is no {} '{}'; a call creates one",
+        of.server_type, of.server_key
+    );
+    Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
+}
+
+/// The id of a call. Some clients send the key in double quotes, as the draft of the header wants it.
+fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
+    let Some(value) = headers.get("idempotency-key") else {
+        return Ok(None);
+    };
+    let key = value.to_str().unwrap_or_default().trim_matches('"');
+    if key.is_empty() || key.len() > ID_MAX {
+        let detail = format!("an Idempotency-Key has 1 to {ID_MAX} characters of ASCII");
+        return Err(Problem::bad(detail));
+    }
+    Ok(Some(key.into()))
+}
+
+async fn call_of(headers: &HeaderMap, body: Body) -> Result<Value, Problem> {
+    json::original(json_of(headers, body).await?).map_err(Problem::bad)
+}
+
+/// Reads a body. A form in a page of another site cannot have this content type.
+async fn json_of<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
+    let kind = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let kind = kind.and_then(|kind| kind.split(';').next());
+    if !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
+        let detail = "the body must be JSON; send 'Content-Type: application/json' (curl --json)";
+        return Err(Problem::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "not_json",
+            detail,
+        ));
+    }
+    let bytes = timeout(BODY_TIME_MAX, bytes_of(body)).await.map_err(|_| {
+        let detail = format!("the body has not come within {BODY_TIME_MAX:?}; send it again");
+        Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
+    })??;
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Problem::bad(format_args!(
+            "the body is not the JSON that is wanted here: {error}"
+        ))
+    })
+}
+
+async fn bytes_of(body: Body) -> Result<Vec<u8>, Problem> {
+    let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
+    while let Some(piece) = pieces.next().await {
+        let piece = piece.map_err(|_| Problem::bad("the body broke off; send it again"))?;
+        if bytes.len() + piece.len() > BODY_MAX {
+            let detail = format!("the body has more than {BODY_MAX} bytes; send less");
+            return Err(Problem::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "too_large",
+                detail,
+            ));
+        }
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,118 @@
+//! The secret that a client must show. It is in a file, since other users of a machine can read the arguments of a process.
+
+use std::fmt::{self, Write as _};
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use subtle::ConstantTimeEq;
+use tempfile::NamedTempFile;
+
+const CHARS_MIN: usize = 16;
+const CHARS_MAX: usize = 512;
+
+/// The secret of a door. All nodes behind one load balancer need the same.
+#[derive(Clone)]
+pub struct Token(String);
+
+/// Why the file of a [`Token`] cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("token file {}: {reason}", path.display())]
+pub struct TokenError {
+    path: PathBuf,
+    reason: String,
+}
+
+impl Token {
+    /// Reads the token in that file. If there is no such file, this makes one with a random token, which only this user can read.
+    ///
+    /// # Errors
+    /// See [`read`](Self::read), or the file cannot be made.
+    pub fn load(path: impl AsRef<Path>) -> Result<Self, TokenError> {
+        let path = path.as_ref();
+        if fs::symlink_metadata(path).is_err() {
+            create(path).map_err(|error| TokenError {
+                path: path.to_owned(),
+                reason: format!("cannot be made: {error}; name another file"),
+            })?;
+        }
+        Self::read(path)
+    }
+
+    /// Reads the token in that file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or everybody can read it. Or it has something else than one word of 16 to 512 letters, digits and `-._~`.
+    pub fn read(path: impl AsRef<Path>) -> Result<Self, TokenError> {
+        let path = path.as_ref();
+        read(path).map(Self).map_err(|reason| TokenError {
+            path: path.to_owned(),
+            reason,
+        })
+    }
+
+    /// The secret itself. It can stand in a URL as it is.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether a client has shown this token. The time that this takes tells only its length.
+    pub(super) fn is(&self, shown: &str) -> bool {
+        self.0.as_bytes().ct_eq(shown.as_bytes()).into()
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Token(..)")
+    }
+}
+
+/// Two nodes that start at once must agree, so the file gets its name when it is whole, and replaces none.
+fn create(path: &Path) -> io::Result<()> {
+    let mut token = String::new();
+    for byte in rand::random::<[u8; 16]>() {
+        write!(token, "{byte:02x}").expect("a string takes all");
+    }
+    let dir = path.parent().filter(|dir| *dir != Path::new(""));
+    let mut draft = NamedTempFile::new_in(dir.unwrap_or(Path::new(".")))?;
+    writeln!(draft, "{token}")?;
+    draft.as_file().sync_all()?;
+    match draft.persist_noclobber(path) {
+        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let file = path.display();
+    let making = format!("(umask 077; openssl rand -hex 16 > {file}) makes one");
+    let unreadable = |error: io::Error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            format!("does not exist; copy it from another node, or: {making}")
+        }
+        _ => format!("cannot be read: {error}; name a file that this user can read"),
+    };
+    // We look before we open: a pipe would keep us waiting for a writer.
+    let meta = fs::metadata(path).map_err(unreadable)?;
+    if !meta.is_file() {
+        return Err("is not a file; name one".to_owned());
+    }
+    if meta.mode() & 0o007 != 0 && !statekeeper::is_mounted_secret(path) {
+        return Err(format!("everybody can read it; run: chmod 600 {file}"));
+    }
+    let mut bytes = Vec::new();
+    let opened = File::open(path).map_err(unreadable)?;
+    let mut start = opened.take(2 * CHARS_MAX as u64);
+    start.read_to_end(&mut bytes).map_err(unreadable)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let token = text.trim_start_matches('\u{feff}').trim();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
+    if !(CHARS_MIN..=CHARS_MAX).contains(&token.len()) || !token.chars().all(is_plain) {
+        return Err(format!(
+            "must have one word of {CHARS_MIN} to {CHARS_MAX} letters, digits and '-._~'; {making}"
+        ));
+    }
+    Ok(token.to_owned())
+}

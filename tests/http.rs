@@ -1,0 +1,175 @@
+//! The door for HTTP, as a program mounts it. Each answer in these tests is checked against the OpenAPI document.
+
+mod described;
+mod guard;
+mod servers;
+mod sessions;
+mod watching;
+
+use std::collections::BTreeMap;
+use std::future::IntoFuture;
+use std::net::SocketAddr;
+
+use axum::Router;
+use axum::routing::get;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use statekeeper::http::{Http, Token};
+use statekeeper::testing::Cluster;
+use statekeeper::{Answer, BoxError, Context, GenServer, Node, NodeBuilder, ReplyTo};
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+
+use crate::support::http::{Request, Response, write_token};
+
+/// Where the program has mounted the door.
+const MOUNT: &str = "/admin/keeper";
+
+struct Account;
+
+#[derive(Default, Serialize, Deserialize)]
+struct State {
+    total: i64,
+    by_year: BTreeMap<u16, i64>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Add(i64, ReplyTo<i64>),
+    Take {
+        amount: i64,
+        to: ReplyTo<Result<i64, String>>,
+    },
+    Note(u16, i64),
+    Fail(ReplyTo<()>),
+    Crash(ReplyTo<()>),
+    Hang(ReplyTo<()>),
+}
+
+impl GenServer for Account {
+    const NAME: &'static str = "account";
+    type State = State;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<State, BoxError> {
+        Ok(State::default())
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        call: Call,
+        state: &mut State,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            Call::Add(amount, to) => {
+                state.total += amount;
+                to.reply(&state.total)
+            }
+            Call::Take { amount, to } if amount > state.total => to.refuse("too little".to_owned()),
+            Call::Take { amount, to } => {
+                state.total -= amount;
+                to.reply(&Ok(state.total))
+            }
+            Call::Note(year, amount) => {
+                state.by_year.insert(year, amount);
+                Ok(Answer::NONE)
+            }
+            Call::Fail(_) => Err("no luck".into()),
+            Call::Crash(_) => panic!("on purpose"),
+            Call::Hang(_) => std::future::pending().await,
+        }
+    }
+}
+
+/// A web server with a route of its own, and the door of one node.
+struct Door(SocketAddr);
+
+impl Door {
+    fn open(runtime: &Runtime, node: &Node, options: impl FnOnce(Http) -> Http) -> Self {
+        let dir = tempfile::tempdir().expect("a folder");
+        write_token(&dir.path().join("token"));
+        let token = Token::load(dir.path().join("token")).expect("a token");
+        let door = options(Http::new(node, token).expose::<Account>());
+        let app = Router::new().route("/own", get(async || "own"));
+        let app = app.nest_service(MOUNT, door.service());
+        let listener = runtime
+            .block_on(TcpListener::bind("127.0.0.1:0"))
+            .expect("a port");
+        let addr = listener.local_addr().expect("a port");
+        runtime.spawn(axum::serve(listener, app).into_future());
+        Self(addr)
+    }
+
+    fn send(&self, request: &Request) -> Response {
+        let mut request = request.clone();
+        request.target.insert_str(0, MOUNT);
+        request.send(self.0).expect("an answer")
+    }
+
+    /// The status and the JSON of the answer, which is as the document describes it.
+    #[track_caller]
+    fn answer(&self, request: &Request) -> (u16, Value) {
+        let mut response = self.send(request);
+        let body = response.json().expect("a body");
+        described::check(request, &response, &body);
+        (response.status, body)
+    }
+
+    /// The same for a request without a body.
+    #[track_caller]
+    fn ask(&self, line: &str) -> (u16, Value) {
+        self.answer(&Request::new(line))
+    }
+
+    #[track_caller]
+    fn call(&self, key: &str, call: &str) -> (u16, Value) {
+        self.answer(&Request::new(&format!("POST /servers/account/{key}")).json(call))
+    }
+
+    fn text(&self, line: &str) -> String {
+        let (request, none) = (Request::new(line), Value::Null);
+        let mut response = self.send(&request);
+        described::check(&request, &response, &none);
+        response.text().expect("a body")
+    }
+}
+
+/// Checks the status, the code and the outcome of a problem, and returns its detail.
+#[track_caller]
+fn problem((status, body): (u16, Value), wanted: (u16, &str, &str)) -> String {
+    let text = |field: &str| body[field].as_str().unwrap_or_default();
+    assert_eq!((status, text("code"), text("outcome")), wanted, "{body}");
+    text("detail").to_owned()
+}
+
+fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Door) {
+    let runtime = Runtime::new().expect("a runtime");
+    let node = runtime.block_on(Node::builder("solo").register(Account).solo().start());
+    let node = node.expect("a node");
+    let door = Door::open(&runtime, &node, options);
+    (runtime, node, door)
+}
+
+/// Three nodes, each with a door.
+struct Three {
+    doors: [Door; 3],
+    cluster: Cluster,
+    runtime: Runtime,
+}
+
+impl Three {
+    fn start(options: fn(NodeBuilder) -> NodeBuilder) -> Self {
+        let runtime = Runtime::new().expect("a runtime");
+        let builder = move |config| options(Node::builder(config).register(Account));
+        let cluster = runtime
+            .block_on(Cluster::start(3, builder))
+            .expect("a cluster");
+        let doors = [0, 1, 2].map(|node| Door::open(&runtime, &cluster.node(node), |it| it));
+        Self {
+            doors,
+            cluster,
+            runtime,
+        }
+    }
+}

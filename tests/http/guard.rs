@@ -1,0 +1,134 @@
+//! Who gets in, and how many.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use statekeeper::http::Token;
+
+use super::{problem, solo};
+use crate::support::http::{Request, TOKEN};
+use crate::support::wait_until;
+
+fn add() -> Request {
+    Request::new("POST /servers/account/a").json(r#"{"Add": [1]}"#)
+}
+
+#[test]
+fn only_the_questions_about_health_need_no_token() {
+    let (_runtime, _node, door) = solo(|it| it);
+    let without = |line: &str| Request::new(line).without("authorization");
+    for line in ["GET /healthz", "GET /readyz"] {
+        assert_eq!(
+            door.answer(&without(line).header("host", "pod.example")).0,
+            200
+        );
+    }
+    for line in [
+        "GET /",
+        "GET /metrics",
+        "GET /openapi.json",
+        "GET /cluster",
+        "GET /nothing",
+        "DELETE /servers/account/a",
+    ] {
+        problem(door.answer(&without(line)), (401, "no_token", "not_done"));
+    }
+    for wrong in [
+        "Bearer",
+        "Bearer ",
+        &format!("Bearer {TOKEN}x"),
+        &format!("Basic {TOKEN}"),
+    ] {
+        assert_eq!(
+            door.answer(&add().header("authorization", wrong)).0,
+            401,
+            "{wrong}"
+        );
+    }
+    assert_eq!(
+        door.answer(&without(&format!("GET /?a=b&token={TOKEN}"))).0,
+        200
+    );
+    let in_query = without(&format!("POST /servers/account/a?token={TOKEN}"));
+    assert_eq!(door.answer(&in_query.json(r#"{"Add": [1]}"#)).0, 401);
+    assert_eq!(door.ask("GET /counts/account").1, 0);
+}
+
+#[test]
+fn a_page_of_another_site_can_do_nothing_even_with_the_token() {
+    let (_runtime, _node, door) = solo(|it| it);
+    for (header, value, status, code) in [
+        ("host", "rebound.example:80", 403, "other_host"),
+        ("origin", "https://other.example", 403, "other_origin"),
+        ("origin", "http://localhost:3000", 403, "other_origin"),
+        ("origin", "null", 403, "other_origin"),
+        ("content-type", "text/plain", 415, "not_json"),
+    ] {
+        problem(
+            door.answer(&add().header(header, value)),
+            (status, code, "not_done"),
+        );
+    }
+    assert_eq!(
+        door.answer(&add().header("origin", "http://localhost")).1,
+        1
+    );
+    let page = door.send(&Request::new("GET /"));
+    let policy = page.header("content-security-policy").expect("a policy");
+    assert!(policy.contains("frame-ancestors 'none'") && policy.contains("script-src 'nonce-"));
+    assert_eq!(page.header("access-control-allow-origin"), None);
+}
+
+#[test]
+fn behind_a_proxy_any_host_counts_and_still_no_other_origin() {
+    let (_runtime, _node, door) = solo(|it| it.any_host());
+    let add = add().header("host", "game.example");
+    assert_eq!(
+        door.answer(&add.clone().header("origin", "https://game.example"))
+            .0,
+        200
+    );
+    assert_eq!(
+        door.answer(&add.header("origin", "https://other.example"))
+            .0,
+        403
+    );
+}
+
+#[test]
+fn a_client_that_asks_too_often_is_told_to_wait_and_a_balancer_is_not() {
+    let (_runtime, _node, door) = solo(|it| it.rate_max(1));
+    wait_until("a request is refused", || door.answer(&add()).0 == 429);
+    assert_eq!(door.ask("GET /readyz").0, 200);
+    wait_until("a request is taken again", || door.answer(&add()).0 == 200);
+}
+
+#[test]
+fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("token");
+    let refusal = || Token::read(&file).expect_err("it is refused").to_string();
+    assert!(refusal().contains("does not exist"));
+    let token = Token::load(&file).expect("it is made");
+    assert_eq!(
+        Token::load(&file).expect("it is read").as_str(),
+        token.as_str()
+    );
+    assert!(!format!("{token:?}").contains(token.as_str()));
+    assert_eq!(
+        fs::metadata(&file).expect("a file").permissions().mode() & 0o777,
+        0o600
+    );
+    for weak in [
+        "",
+        "short",
+        "two words of some length",
+        &"x".repeat(100_000),
+    ] {
+        fs::write(&file, weak).expect("a file");
+        assert!(refusal().contains("one word"), "{}", refusal());
+    }
+    fs::write(&file, TOKEN).expect("a file");
+    fs::set_permissions(&file, Permissions::from_mode(0o644)).expect("a file");
+    assert!(refusal().contains("chmod 600"));
+}

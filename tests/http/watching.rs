@@ -1,0 +1,174 @@
+//! Health, metrics, alarms, and the cluster at one glance.
+
+use serde_json::json;
+use statekeeper::http::prometheus_client::metrics::counter::Counter;
+use statekeeper::http::prometheus_client::registry::Registry;
+use statekeeper::testing::Cluster;
+use statekeeper::{AlarmKind, Node};
+use tokio::runtime::Runtime;
+
+use super::{Account, Call, Door, Three, problem, solo};
+use crate::support::http::Request;
+use crate::support::{PATIENCE, wait_until};
+
+/// The value of the line of `/metrics` that begins so.
+fn metric(door: &Door, name: &str) -> Option<f64> {
+    let text = door.text("GET /metrics");
+    let mut values = text
+        .lines()
+        .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    values.next()?.parse().ok()
+}
+
+fn alarms(node: &Node) -> Vec<AlarmKind> {
+    node.alarms().iter().map(|alarm| alarm.kind).collect()
+}
+
+#[test]
+fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program() {
+    let (mut registry, own) = (Registry::with_prefix("shop"), Counter::<u64>::default());
+    registry.register("orders", "Orders", own.clone());
+    let (runtime, node, door) = solo(|it| it.metrics(registry));
+    own.inc();
+    door.call("a", r#"{"Add": [1]}"#);
+    door.call("a", r#""Crash""#);
+    let account = node.server::<Account>("b");
+    assert_eq!(runtime.block_on(account.call(|to| Call::Add(1, to))), Ok(1));
+    for (name, value) in [
+        ("shop_orders_total", 1.0),
+        (r#"statekeeper_calls_total{type="account"}"#, 3.0),
+        (
+            r#"statekeeper_call_failures_total{type="account",outcome="not_done"}"#,
+            1.0,
+        ),
+        (
+            r#"statekeeper_call_failures_total{type="account",outcome="unknown"}"#,
+            0.0,
+        ),
+        ("statekeeper_crashes_total", 1.0),
+        ("statekeeper_ready", 1.0),
+    ] {
+        assert_eq!(metric(&door, name), Some(value), "{name}");
+    }
+    let timed = metric(&door, r#"statekeeper_call_seconds_count{type="account"}"#);
+    assert!(timed >= Some(1.0));
+    assert_eq!(
+        metric(
+            &door,
+            r#"statekeeper_call_seconds_bucket{le="+Inf",type="account"}"#
+        ),
+        timed
+    );
+    wait_until("both servers count", || {
+        metric(&door, r#"statekeeper_servers{state="awake"}"#) == Some(2.0)
+    });
+    assert!(door.text("GET /metrics").ends_with("# EOF\n"));
+}
+
+#[test]
+fn a_node_that_is_told_to_leave_is_not_ready_at_once_and_goes_on_answering() {
+    let runtime = Runtime::new().expect("a runtime");
+    let node = Node::builder("solo")
+        .register(Account)
+        .solo()
+        .drain(PATIENCE);
+    let node = runtime.block_on(node.start()).expect("a node");
+    let door = Door::open(&runtime, &node, |it| it);
+    assert_eq!(door.ask("GET /readyz").0, 200);
+    runtime.spawn(async move { node.leave().await });
+    wait_until("it is not ready", || door.ask("GET /readyz").0 == 503);
+    assert_eq!(door.call("a", r#"{"Add": [1]}"#), (200, json!(1)));
+    assert_eq!(door.ask("GET /healthz").0, 200);
+}
+
+#[test]
+fn a_node_that_has_stopped_is_not_alive() {
+    let (runtime, node, door) = solo(|it| it);
+    runtime.block_on(node.leave()).expect("it leaves");
+    problem(door.ask("GET /healthz"), (503, "not_serving", "not_done"));
+    problem(
+        door.call("a", r#"{"Add": [1]}"#),
+        (503, "not_serving", "not_done"),
+    );
+}
+
+#[test]
+fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_back() {
+    let Three {
+        doors: [a, b, _],
+        cluster,
+        runtime: _runtime,
+    } = &Three::start(|it| it.disk());
+    wait_until("all tell their vitals", || {
+        let (_, glance) = a.ask("GET /cluster");
+        (0..3).all(|node| glance["nodes"][node]["vitals"]["disk_bytes"].is_u64())
+    });
+    let mut stream = a.send(&Request::new("GET /servers/account/a/changes"));
+    cluster.cut(0, 1);
+    cluster.cut(0, 2);
+    let alarm = || metric(a, r#"statekeeper_alarm{alarm="no_majority"}"#);
+    wait_until("the alarm begins", || alarm() == Some(1.0));
+    assert_eq!(
+        (a.ask("GET /healthz").0, a.ask("GET /readyz").0),
+        (200, 503)
+    );
+    problem(
+        a.call("a", r#"{"Add": [1]}"#),
+        (503, "not_serving", "not_done"),
+    );
+    assert!(stream.text().is_ok(), "its streams end");
+    let (_, glance) = a.ask("GET /cluster");
+    assert_eq!(
+        glance["nodes"][0]["vitals"]["alarms"][0]["kind"],
+        "no_majority"
+    );
+    wait_until("the others have lost it", || {
+        metric(b, "statekeeper_nodes_lost_total") >= Some(1.0)
+    });
+
+    let joined = metric(b, "statekeeper_nodes_joined_total");
+    cluster.heal();
+    wait_until("the alarm ends", || {
+        alarm() == Some(0.0) && a.ask("GET /readyz").0 == 200
+    });
+    wait_until("it has joined", || {
+        metric(b, "statekeeper_nodes_joined_total") > joined
+    });
+}
+
+#[test]
+fn too_few_nodes_for_the_backups_are_an_alarm() {
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::start(3, |mut config| {
+        config.backups = 2;
+        Node::builder(config).register(Account)
+    });
+    let cluster = runtime.block_on(cluster).expect("a cluster");
+    let node = cluster.node(0);
+    runtime.block_on(cluster.kill(2));
+    wait_until("a copy is missing", || {
+        alarms(&node) == [AlarmKind::CopyMissing]
+    });
+    assert!(node.alarms()[0].text.contains("start another one"));
+    let unsafe_for = runtime.block_on(node.wait_safe(std::time::Duration::ZERO));
+    assert!(unsafe_for.is_err_and(|why| why.to_string().contains("too few nodes")));
+    runtime.block_on(cluster.restart(2)).expect("it starts");
+    wait_until("the alarm ends", || alarms(&node).is_empty());
+}
+
+#[test]
+fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
+    let runtime = Runtime::new().expect("a runtime");
+    let mut config = statekeeper::config::Config::new("solo");
+    (config.waiting_max, config.call_timeout) = (1, PATIENCE);
+    let node = runtime.block_on(Node::builder(config).register(Account).solo().start());
+    let node = node.expect("a node");
+    let account = node.server::<Account>("a");
+    let client = runtime.spawn(async move { account.call(Call::Hang).await });
+    wait_until("the alarm begins", || {
+        alarms(&node) == [AlarmKind::TooMuchWaits]
+    });
+    assert_eq!(node.vitals().waiting_calls, 1);
+    client.abort();
+    wait_until("the alarm ends", || alarms(&node).is_empty());
+}

@@ -1,0 +1,77 @@
+//! `drill` loses a node on purpose, and reports.
+
+use std::thread;
+
+use crate::support::cluster::Cluster;
+use crate::support::node::{Node, Spec};
+use crate::support::sandbox::Sandbox;
+use crate::support::wait_for;
+
+/// Drills as soon as the cluster bears it: a busy machine may have raised an alarm.
+fn drill(node: &Node, line: &str) -> Vec<String> {
+    wait_for("a drill", || {
+        Some(node.lines(line)).filter(|lines| !lines[0].contains("no drill"))
+    })
+}
+
+#[test]
+fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_its_node_again() {
+    let cluster = Cluster::empty(Sandbox::calm());
+    let node = Node::start(&cluster.sandbox, Spec::new("--cluster=3"));
+    assert_eq!(node.reward("ann", 5), "5");
+    for victim in ["app_node2", "app_node3"] {
+        let report = drill(&node, &format!("drill {victim}"));
+        assert!(
+            report[0].starts_with(&format!("killed {victim}@")),
+            "{report:?}"
+        );
+        assert!(
+            report[0].ends_with("12 of the drill's 12 players"),
+            "{report:?}"
+        );
+        assert!(
+            report[2].ends_with(" rewards: 0 lost, 0 counted twice"),
+            "{report:?}"
+        );
+        assert!(report[4].ends_with(" runs again"), "{report:?}");
+        assert_eq!(node.view().members.len(), 3);
+    }
+    assert_eq!(node.lines("players"), ["ann"]);
+    for (asked, line) in [("app_node2", "drill"), ("app_node2", "drill app_node1")] {
+        let refused = cluster.sandbox.run(&["--remsh", asked, "--eval", line], "");
+        assert!(
+            refused.stderr.contains("run the drill there"),
+            "{}",
+            refused.stderr
+        );
+    }
+}
+
+#[test]
+fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_two_nodes_bear_none()
+{
+    let cluster = Cluster::calm(3);
+    let [a, b] = ["a", "b"].map(|name| cluster.node(name));
+    let reports = wait_for("a drill", || {
+        let reports = thread::scope(|scope| {
+            let other = scope.spawn(|| b.lines("drill c"));
+            [a.lines("drill c"), other.join().expect("it ends")]
+        });
+        let done = Vec::from_iter(reports.into_iter().filter(|it| !it[0].contains("no drill")));
+        (!done.is_empty()).then_some(done)
+    });
+    let [report] = &reports[..] else {
+        panic!("{reports:?}");
+    };
+    assert!(!cluster.take("c").wait_for_end().success());
+    assert!(cluster.sandbox.log("c").contains("a drill kills this node"));
+    let (_, line) = report[4].split_once("this starts it: cd ").expect("a line");
+    assert!(
+        line.contains("statekeeper c ") && line.contains(" --listen "),
+        "{line}"
+    );
+    assert!(
+        a.ask("drill")
+            .contains("nothing was done: two nodes must be left")
+    );
+}

@@ -1,0 +1,282 @@
+//! The page of a `--cluster`, in a real browser and by keyboard: it shows the nodes and the players, kills and starts a node, and calls.
+
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::thread;
+
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::{WebSocket, client};
+
+use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::skipped::skipped;
+use crate::support::{PATIENCE, wait_for, wait_until};
+
+/// A key that means something to HTML, to a URL and to a shell.
+const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
+
+/// The states of the nodes, as the page shows them.
+const STATES: &str = "[...document.querySelectorAll('.node .state')].map(it => it.innerText)";
+
+/// The nodes under whose names the beads of a role are drawn, each once.
+const COLUMNS_OF: &str = "(role => {
+    const box = it => it.getBoundingClientRect(), middle = it => box(it).x + box(it).width / 2;
+    const beads = [...document.querySelectorAll('.bead.' + role)];
+    const hasBead = name => beads.some(bead => Math.abs(middle(bead) - middle(name)) < 2);
+    return [...document.querySelectorAll('.node .name')].filter(hasBead).map(it => it.innerText);
+})";
+
+#[test]
+fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
+    if Command::new("chromium").arg("--version").output().is_err() {
+        return skipped("the page", "there is no 'chromium' on the PATH");
+    }
+    let sandbox = Sandbox::calm();
+    let (cluster, address) = start_cluster(&sandbox);
+    let mut browser = Browser::open(&sandbox, &address);
+    browser.wait(STATES, json!(["serving", "serving", "serving"]));
+    browser.wait_text("#empty", "no server yet");
+
+    play_through_a_loss(&mut browser, &sandbox);
+    call_an_odd_player(&mut browser, &sandbox, &address);
+    fit_a_phone(&mut browser);
+    assert_eq!(browser.complaints, [""; 0]);
+
+    drop(cluster);
+    browser.wait_text("#trouble", "does not answer");
+}
+
+/// Starts three nodes, and returns the address of their page.
+fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
+    let log = File::create(sandbox.log_file("cluster")).expect("a log");
+    let mut command = sandbox.command(PROGRAM);
+    command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
+    command.stdin(Stdio::piped()).stdout(Stdio::null());
+    let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
+    let address = wait_for("the program tells the address of its page", || {
+        let log = sandbox.log("cluster");
+        let (line, _) = log.split_once("the page: ")?.1.split_once('\n')?;
+        Some(line.to_owned())
+    });
+    (cluster, address)
+}
+
+fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
+    let [owners, keepers] = ["owner", "keeper"].map(|role| format!("{COLUMNS_OF}('{role}')"));
+    let reward = ["--remsh", "app_node2", "--eval", "reward_player ann 5"];
+    assert_eq!(sandbox.run(&reward, "").stdout, "5\n");
+    browser.wait(&owners, json!(["app_node2"]));
+
+    browser.tab_to("#play");
+    browser.press(Key::SPACE);
+    browser.wait_text("#totals", "13 servers are awake, with 13 backups");
+    browser.wait(&owners, json!(["app_node1", "app_node2", "app_node3"]));
+
+    browser.tab_to("[aria-label='Kill app_node2']");
+    browser.press(Key::ENTER);
+    browser.wait(STATES, json!(["serving", "down", "serving"]));
+    browser.wait(&owners, json!(["app_node1", "app_node3"]));
+    browser.wait(&keepers, json!(["app_node1", "app_node3"]));
+    browser.wait_text("[data-key=ann] .place", "At rest");
+    browser.wait_text("#waits", "Around the loss of app_node2");
+    browser.wait_text("#waits", "none failed");
+
+    // The focus has stayed on the button through all updates.
+    browser.wait("document.activeElement.ariaLabel", json!("Start app_node2"));
+    browser.press(Key::ENTER);
+    browser.wait(STATES, json!(["serving", "serving", "serving"]));
+
+    // Only the node that has come back can take the backups of the next one.
+    let safe = sandbox.run(&["--remsh", "app_node1", "--eval", "wait_safe"], "");
+    assert_eq!(safe.code, Some(0), "{safe:?}");
+    browser.tab_to("[aria-label='Kill app_node3']");
+    browser.press(Key::ENTER);
+    browser.wait(&format!("{keepers}.includes('app_node2')"), json!(true));
+
+    browser.tab_to("#play");
+    browser.press(Key::SPACE);
+}
+
+fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
+    // JavaScript has no number for 2^53 + 1, nor for three times that.
+    browser.fill("#key", ODD_KEY);
+    browser.fill("#body", r#"{"Reward": [9007199254740993]}"#);
+    browser.tab_to("#send");
+    browser.press(Key::ENTER);
+    browser.wait_text("#answer", "9007199254740993");
+    browser.wait_text("#state", r#""points": 9007199254740993"#);
+    browser.wait_text(".wire:has(:checked) .key", ODD_KEY);
+    browser.wait_text("#answer", ODD_KEY);
+    assert_eq!(browser.run("document.images.length"), 0);
+
+    let (_, token) = address.split_once("?token=").expect("a token");
+    let line = browser.text("#curl");
+    assert!(!line.contains(token), "{line}");
+    for total in ["18014398509481986", "27021597764222979"] {
+        let mut shell = sandbox.command("sh");
+        shell.args(["-c", &line]).env("TOKEN", token);
+        let ended = run(shell, "");
+        assert!(ended.stdout.contains(total), "{line}: {ended:?}");
+        browser.wait_text("#state", total);
+    }
+}
+
+fn fit_a_phone(browser: &mut Browser) {
+    let phone = json!({ "width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": true });
+    browser.command("Emulation.setDeviceMetricsOverride", phone);
+    browser.wait("document.documentElement.scrollWidth", json!(360));
+}
+
+/// A key of the keyboard: its name, its code, and what it types.
+struct Key(&'static str, u8, &'static str);
+
+impl Key {
+    const TAB: Self = Self("Tab", 9, "");
+    const ENTER: Self = Self("Enter", 13, "\r");
+    const SPACE: Self = Self(" ", 32, " ");
+}
+
+/// A browser with one page, driven over the DevTools protocol. Dropped while a test fails, it shows what it saw last.
+struct Browser {
+    socket: WebSocket<TcpStream>,
+    /// The session with its page; null before there is one.
+    session: Value,
+    count: u64,
+    /// The exceptions of the page and the lines of its console, which also has each failed request and each breach of its policy.
+    complaints: Vec<String>,
+    /// What the page gave for the last expression.
+    last_seen: Value,
+    _process: Killed,
+}
+
+impl Browser {
+    fn open(sandbox: &Sandbox, address: &str) -> Self {
+        let (process, socket) = start_chromium(sandbox);
+        let mut browser = Self {
+            socket,
+            session: Value::Null,
+            count: 0,
+            complaints: Vec::new(),
+            last_seen: Value::Null,
+            _process: process,
+        };
+        let page = browser.command("Target.createTarget", json!({ "url": "about:blank" }));
+        let page = json!({ "targetId": page["targetId"], "flatten": true });
+        browser.session = browser.command("Target.attachToTarget", page)["sessionId"].take();
+        browser.command("Runtime.enable", json!({}));
+        browser.command("Log.enable", json!({}));
+        browser.command("Page.navigate", json!({ "url": address }));
+        browser
+    }
+
+    /// Evaluates an expression in the page.
+    fn run(&mut self, expression: &str) -> Value {
+        let params = json!({ "expression": expression, "returnByValue": true });
+        self.last_seen = self.command("Runtime.evaluate", params)["result"]["value"].take();
+        self.last_seen.clone()
+    }
+
+    /// The text of an element; empty while it is hidden.
+    fn text(&mut self, selector: &str) -> String {
+        let element = format!("document.querySelector({})", json!(selector));
+        let text = self.run(&format!(
+            "{element}?.checkVisibility() && {element}.textContent"
+        ));
+        text.as_str().unwrap_or_default().to_owned()
+    }
+
+    #[track_caller]
+    fn wait(&mut self, expression: &str, wanted: Value) {
+        let what = format!("{expression} is {wanted}");
+        wait_until(&what, || self.run(expression) == wanted);
+    }
+
+    #[track_caller]
+    fn wait_text(&mut self, selector: &str, part: &str) {
+        let what = format!("{selector} shows '{part}'");
+        wait_until(&what, || self.text(selector).contains(part));
+    }
+
+    fn press(&mut self, Key(key, code, text): Key) {
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({ "type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text });
+            self.command("Input.dispatchKeyEvent", event);
+        }
+    }
+
+    #[track_caller]
+    fn tab_to(&mut self, selector: &str) {
+        let is_there = format!("document.activeElement.matches({})", json!(selector));
+        wait_until(&format!("the tab key reaches {selector}"), || {
+            self.press(Key::TAB);
+            self.run(&is_there) == true
+        });
+    }
+
+    /// Replaces the text of a field.
+    #[track_caller]
+    fn fill(&mut self, selector: &str, text: &str) {
+        self.tab_to(selector);
+        self.run("document.activeElement.select()");
+        self.command("Input.insertText", json!({ "text": text }));
+    }
+
+    fn command(&mut self, method: &str, params: Value) -> Value {
+        self.count += 1;
+        let mut request = json!({ "id": self.count, "method": method, "params": params });
+        if !self.session.is_null() {
+            request["sessionId"] = self.session.clone();
+        }
+        let sent = self.socket.send(request.to_string().into());
+        sent.expect("the browser listens");
+        loop {
+            let message = self.socket.read().expect("the browser answers");
+            let mut message: Value = serde_json::from_slice(&message.into_data()).expect("JSON");
+            if message["id"] == self.count {
+                return message["result"].take();
+            }
+            if let Some("Log.entryAdded" | "Runtime.exceptionThrown") = message["method"].as_str() {
+                self.complaints.push(message["params"].to_string());
+            }
+        }
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let complaints = self.complaints.join("\n");
+            eprintln!("---- the page gave {} ----\n{complaints}", self.last_seen);
+        }
+    }
+}
+
+fn start_chromium(sandbox: &Sandbox) -> (Killed, WebSocket<TcpStream>) {
+    let dir = sandbox.path("browser");
+    let mut command = sandbox.command("chromium");
+    command.args([
+        "--headless",
+        "--disable-gpu",
+        "--no-first-run",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--remote-debugging-port=0",
+        "--window-size=1280,900",
+    ]);
+    if nix::unistd::Uid::effective().is_root() {
+        command.arg("--no-sandbox"); // it does not start as root otherwise
+    }
+    command.arg(format!("--user-data-dir={}", dir.display()));
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let process = Killed(command.spawn().expect("the browser starts"));
+    let socket = wait_for("the browser takes a driver", || {
+        let address = fs::read_to_string(dir.join("DevToolsActivePort")).ok()?;
+        let (port, path) = address.split_once('\n')?;
+        let stream = TcpStream::connect(format!("127.0.0.1:{port}")).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        let (socket, _) = client(format!("ws://127.0.0.1:{port}{path}"), stream).ok()?;
+        Some(socket)
+    });
+    (process, socket)
+}

@@ -1,0 +1,265 @@
+//! The door for HTTP of the node program: its options, its connections, its alarms, and its log.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::support::cluster::Cluster;
+use crate::support::http::{Request, TOKEN, door, with_door};
+use crate::support::node::{Node, Spec};
+use crate::support::sandbox::{PROGRAM, Sandbox};
+use crate::support::skipped::skipped;
+use crate::support::{wait_for, wait_until};
+
+/// The rest of the first line in the log of that node that has this text.
+fn logged(sandbox: &Sandbox, node: &str, text: &str) -> String {
+    wait_for(&format!("{node} logs '{text}'"), || {
+        let log = sandbox.log(node);
+        log.lines()
+            .find_map(|line| Some(line.split_once(text)?.1.to_owned()))
+    })
+}
+
+/// What a line prints in the shell of the system.
+fn sh(line: &str) -> String {
+    let ran = Command::new("sh")
+        .args(["-c", line])
+        .env("no_proxy", "*")
+        .output();
+    String::from_utf8_lossy(&ran.expect("a shell").stdout)
+        .trim()
+        .to_owned()
+}
+
+fn has(program: &str) -> bool {
+    !sh(&format!("command -v {program}")).is_empty()
+}
+
+fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
+    let response = Request::new(line).send(door(sandbox, node));
+    response.ok().map(|it| it.status)
+}
+
+/// Two nodes that serve. The first one has a door.
+fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
+    let cluster = Cluster::empty(Sandbox::calm());
+    let first = options(
+        &cluster.sandbox,
+        with_door(&cluster.sandbox, cluster.spec("a")),
+    );
+    cluster.add_all([first, cluster.spec("b")]);
+    assert_eq!(cluster.node("a").ask("connect b"), "true");
+    cluster.wait_serving();
+    cluster
+}
+
+#[test]
+fn a_cluster_opens_a_door_by_itself_and_its_lines_work() {
+    let cluster = Cluster::empty(Sandbox::calm());
+    let sandbox = &cluster.sandbox;
+    let node = Node::start(sandbox, Spec::new("--cluster=3"));
+    let page = logged(sandbox, node.name(), "the page: http://");
+    let (addr, target) = page.split_at(page.find('/').expect("a path"));
+    let addr = addr.parse().expect("an address");
+    let open = Request::new(&format!("GET {target}"))
+        .without("authorization")
+        .send(addr);
+    assert_eq!(open.expect("an answer").status, 200);
+    let bearer = format!("Bearer {}", target.trim_start_matches("/?token="));
+    let ask = |line: &str| {
+        let request = Request::new(line).header("authorization", &bearer);
+        let mut response = request.send(addr).expect("an answer");
+        (response.status, response.json().expect("a body"))
+    };
+    let third = |field: &str| ask("GET /cluster").1["nodes"][2][field].clone();
+
+    assert_eq!(ask("POST /nodes/app_node3/start").0, 409);
+    assert_eq!(ask("POST /nodes/app_node1/kill").0, 404);
+    assert_eq!(ask("POST /nodes/app_node3/kill").0, 204);
+    wait_until("it is gone", || {
+        third("is_member") == false && third("switch") == "start"
+    });
+    assert_eq!(ask("POST /nodes/app_node3/start").0, 204);
+    wait_until("it is back", || third("vitals")["is_ready"] == true);
+
+    if !has("curl") {
+        return skipped("the line with curl", "curl is not installed");
+    }
+    assert_eq!(
+        sh(&logged(sandbox, node.name(), "a reward: ")),
+        r#"{"Ok":5}"#
+    );
+    assert_eq!(node.points("player1"), 5);
+    assert_eq!(
+        ask("GET /servers/player/player1"),
+        (200, json!({"points": 5}))
+    );
+}
+
+#[test]
+fn a_wrong_option_of_the_door_ends_the_program_before_its_node_starts() {
+    let sandbox = Sandbox::new();
+    let (addr, junk) = (sandbox.addr(21580).to_string(), sandbox.path("junk"));
+    fs::write(&junk, "junk").expect("a file");
+    let (junk, _taken) = (junk.to_string_lossy(), std::net::TcpListener::bind(&addr));
+    for (options, advice) in [
+        (&["--http", "0.0.0.0:0"][..], "--http-proxy"),
+        (&["--http", &addr], "choose another address"),
+        (
+            &["--http", "127.0.0.1:0", "--http-token-file", "missing"],
+            "copy it from another node",
+        ),
+        (
+            &[
+                "--http",
+                "127.0.0.1:0",
+                "--http-cert",
+                &junk,
+                "--http-key",
+                &junk,
+            ],
+            "name a PEM file",
+        ),
+    ] {
+        let ended = sandbox.run(&[&["a"], options].concat(), "");
+        assert!(
+            ended.code == Some(1) && ended.stderr.contains(advice),
+            "{}",
+            ended.stderr
+        );
+    }
+    assert!(!sandbox.path("run/a.disk").exists());
+}
+
+#[test]
+fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log() {
+    if !has("openssl") || !has("curl") {
+        return skipped("the door with TLS", "openssl or curl is not installed");
+    }
+    let cluster = pair(|sandbox, spec| {
+        let (cert, key) = (sandbox.path("cert.pem"), sandbox.path("key.pem"));
+        let (cert, key) = (cert.to_string_lossy(), key.to_string_lossy());
+        sh(&format!(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=game.example -out {cert} -keyout {key}"
+        ));
+        spec.option("--http-cert", &cert).option("--http-key", &key)
+    });
+    let sandbox = &cluster.sandbox;
+    let (addr, line) = (door(sandbox, "a"), logged(sandbox, "a", "a reward: "));
+    let (cert, port, ip) = (sandbox.path("cert.pem"), addr.port(), addr.ip());
+    let line = line.replace(&ip.to_string(), "game.example");
+    let line = format!(
+        "{line} --cacert {} --resolve game.example:{port}:{ip}",
+        cert.display()
+    );
+    assert_eq!(sh(&line), r#"{"Ok":5}"#);
+    assert_eq!(status(sandbox, "a", "GET /readyz"), None);
+    assert!(!sandbox.log("a").contains(TOKEN));
+}
+
+#[test]
+fn neither_slow_strangers_nor_many_streams_keep_others_out() {
+    const FILES: usize = 256;
+    let cluster = pair(|sandbox, spec| {
+        let script = sandbox.path("few-files");
+        sh(&format!(
+            "printf '#!/bin/sh\\nulimit -n {FILES}\\nexec {PROGRAM} \"$@\"\\n' > {0}; chmod +x {0}",
+            script.display()
+        ));
+        spec.program(&script)
+    });
+    let addr = door(&cluster.sandbox, "a");
+    let mut stream = Request::new("GET /servers/player/p/changes")
+        .send(addr)
+        .expect("a stream");
+    assert!(stream.piece().expect("an event").contains("absent"));
+    let stranger = |number: usize| {
+        let mut socket = TcpStream::connect(addr).expect("a connection");
+        let _ = socket.write_all(&b"GET /readyz HTTP/1.1\r\nhost"[..number % 2 * 26]);
+        socket
+    };
+    let mut strangers = Vec::from_iter((0..FILES * 3 / 4).map(stranger));
+    let reward = Request::new("POST /servers/player/p").json(r#"{"Reward": [5]}"#);
+    let answer = reward.send(addr).and_then(|mut it| it.json());
+    assert_eq!(answer.expect("an answer"), json!({"Ok": 5}));
+    wait_until("the stream goes on", || {
+        stream
+            .piece()
+            .expect("an event")
+            .contains(r#"{"points":5}"#)
+    });
+    assert_eq!(
+        strangers[0].read(&mut [0]).unwrap_or(0),
+        0,
+        "the oldest one has made room"
+    );
+
+    let follow = |_| Request::new("GET /servers/player/p/changes").send(addr);
+    let _streams = Vec::from_iter((0..FILES / 2).map(follow));
+    assert_eq!(status(&cluster.sandbox, "a", "GET /healthz"), Some(200));
+}
+
+#[test]
+fn after_sigterm_a_node_is_not_ready_and_answers_until_a_second_signal() {
+    let cluster = pair(|_, spec| spec.option("--http-drain", "600000"));
+    let (a, sandbox) = (cluster.take("a"), &cluster.sandbox);
+    assert_eq!(status(sandbox, "a", "GET /readyz"), Some(200));
+    a.signal(Signal::SIGTERM);
+    wait_until("it is not ready", || {
+        status(sandbox, "a", "GET /readyz") == Some(503)
+    });
+    assert_eq!(status(sandbox, "a", "GET /servers/player"), Some(200));
+    wait_until("it ends", || {
+        a.signal(Signal::SIGINT);
+        status(sandbox, "a", "GET /healthz").is_none()
+    });
+}
+
+#[test]
+fn alarms_begin_and_end_in_the_shell_and_in_a_log_of_json() {
+    let cluster = pair(|_, spec| spec.option("--log-format", "json"));
+    let (a, sandbox) = (cluster.node("a"), &cluster.sandbox);
+    let kinds = || {
+        let lines = a.lines("alarms");
+        Vec::from_iter(
+            lines
+                .iter()
+                .filter_map(|line| Some(line.split_once(" since ")?.0.to_owned())),
+        )
+    };
+    let fault = sandbox.path("run/a.disk/fault");
+    fs::write(&fault, "full").expect("a file");
+    cluster.add_as(cluster.spec("c").option("--on-possible-loss", "refuse"));
+    assert_eq!(a.ask("connect c"), "true");
+    wait_until("the alarms begin", || {
+        kinds() == ["disk_full", "disk_behind", "options_differ"]
+    });
+    fs::remove_file(fault).expect("a file");
+    cluster.kill9("c");
+    wait_until("the alarms end", || kinds().is_empty());
+
+    logged(sandbox, "a", "alarm disk_behind has ended");
+    let log = sandbox.log("a");
+    let whole = log.rsplit_once('\n').expect("lines").0;
+    let lines = Vec::from_iter(
+        whole
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(line).expect(line)),
+    );
+    let begins = |line: &&Value| {
+        line["message"]
+            .as_str()
+            .is_some_and(|it| it.starts_with("alarm disk_full: "))
+    };
+    let begun = Vec::from_iter(lines.iter().filter(begins));
+    assert_eq!(begun.len(), 1);
+    assert_eq!(
+        [&begun[0]["level"], &begun[0]["target"]],
+        ["WARN", "statekeeper::alarm"]
+    );
+    assert!(begun[0]["node"].is_string() && begun[0]["time"].is_string());
+}

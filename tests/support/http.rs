@@ -1,0 +1,168 @@
+//! A client of the door for HTTP: one request on each connection, and it blocks.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::Value;
+
+use super::PATIENCE;
+use super::node::Spec;
+use super::sandbox::Sandbox;
+
+/// The token of all doors in the tests.
+pub(crate) const TOKEN: &str = "the-token-of-the-tests";
+
+/// A request that has the token, unless a test changes that.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) method: String,
+    pub(crate) target: String,
+    headers: Vec<(String, String)>,
+    body: Vec<u8>,
+}
+
+/// A response. Its body is still to be read.
+#[derive(Debug)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    /// With names in lower case.
+    headers: Vec<(String, String)>,
+    socket: BufReader<TcpStream>,
+}
+
+impl Request {
+    /// From method and target: `GET /readyz`.
+    pub(crate) fn new(line: &str) -> Self {
+        let (method, target) = line.split_once(' ').expect("a method and a target");
+        let request = Self {
+            method: method.to_owned(),
+            target: target.to_owned(),
+            headers: Vec::new(),
+            body: Vec::new(),
+        };
+        request
+            .header("host", "localhost")
+            .header("authorization", &format!("Bearer {TOKEN}"))
+    }
+
+    /// Sets a header, whose name is in lower case.
+    pub(crate) fn header(self, name: &str, value: &str) -> Self {
+        let mut request = self.without(name);
+        request.headers.push((name.to_owned(), value.to_owned()));
+        request
+    }
+
+    pub(crate) fn without(mut self, header: &str) -> Self {
+        self.headers.retain(|(name, _)| name != header);
+        self
+    }
+
+    pub(crate) fn json(mut self, body: &str) -> Self {
+        self.body = body.into();
+        self.header("content-type", "application/json")
+    }
+
+    /// Sends the request, and reads the head of the response.
+    pub(crate) fn send(&self, to: SocketAddr) -> io::Result<Response> {
+        let mut socket = TcpStream::connect(to)?;
+        socket.set_read_timeout(Some(PATIENCE))?;
+        let mut head = format!(
+            "{} {} HTTP/1.1\r\nconnection: close\r\n",
+            self.method, self.target
+        );
+        for (name, value) in &self.headers {
+            head += &format!("{name}: {value}\r\n");
+        }
+        head += &format!("content-length: {}\r\n\r\n", self.body.len());
+        // A server may answer before it has read everything.
+        let sent = socket.write_all(&[head.as_bytes(), &self.body].concat());
+        Response::read(BufReader::new(socket)).map_err(|error| sent.err().unwrap_or(error))
+    }
+}
+
+impl Response {
+    fn read(mut socket: BufReader<TcpStream>) -> io::Result<Self> {
+        let first = line(&mut socket)?;
+        let status = first.split(' ').nth(1).and_then(|it| it.parse().ok());
+        let mut headers = Vec::new();
+        while let Some((name, value)) = line(&mut socket)?.split_once(':') {
+            headers.push((name.to_lowercase(), value.trim().to_owned()));
+        }
+        Ok(Self {
+            status: status.ok_or(io::ErrorKind::InvalidData)?,
+            headers,
+            socket,
+        })
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let found = self.headers.iter().find(|(it, _)| it == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// The next piece of the body. Empty at its end.
+    pub(crate) fn piece(&mut self) -> io::Result<String> {
+        let is_chunked = self.header("transfer-encoding") == Some("chunked");
+        let len = match is_chunked {
+            true => u64::from_str_radix(&line(&mut self.socket)?, 16).ok(),
+            false => self.header("content-length").and_then(|it| it.parse().ok()),
+        };
+        let mut piece = String::new();
+        let mut rest = self.socket.by_ref().take(len.unwrap_or(u64::MAX));
+        rest.read_to_string(&mut piece)?;
+        match is_chunked {
+            true => drop(line(&mut self.socket)?),
+            false => self
+                .headers
+                .insert(0, ("content-length".to_owned(), "0".to_owned())),
+        }
+        Ok(piece)
+    }
+
+    /// The rest of the body.
+    pub(crate) fn text(&mut self) -> io::Result<String> {
+        let mut text = String::new();
+        loop {
+            match self.piece()? {
+                end if end.is_empty() => return Ok(text),
+                piece => text += &piece,
+            }
+        }
+    }
+
+    /// The same as JSON. Null if it is none.
+    pub(crate) fn json(&mut self) -> io::Result<Value> {
+        Ok(serde_json::from_str(&self.text()?).unwrap_or_default())
+    }
+}
+
+/// Where the door of the node of that name listens.
+pub(crate) fn door(sandbox: &Sandbox, name: &str) -> SocketAddr {
+    sandbox.addr(21580 + u16::from(name.as_bytes()[0] - b'a'))
+}
+
+/// Gives a node its [`door`], with [`TOKEN`].
+pub(crate) fn with_door(sandbox: &Sandbox, spec: Spec) -> Spec {
+    let (file, addr) = (sandbox.path("token"), door(sandbox, spec.short()));
+    if !file.exists() {
+        write_token(&file);
+    }
+    spec.option("--http", &addr.to_string())
+        .option("--http-token-file", &file.to_string_lossy())
+}
+
+/// Writes [`TOKEN`] into a file that only this user can read.
+pub(crate) fn write_token(file: &std::path::Path) {
+    let mut draft =
+        tempfile::NamedTempFile::new_in(file.parent().expect("a folder")).expect("a file");
+    writeln!(draft, "{TOKEN}").expect("a file");
+    draft.persist(file).expect("a file");
+}
+
+fn line(socket: &mut BufReader<TcpStream>) -> io::Result<String> {
+    let mut line = String::new();
+    match socket.read_line(&mut line)? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(line.trim_end().to_owned()),
+    }
+}
