@@ -1,6 +1,9 @@
 # Before the first 'kubectl apply -f kubernetes.yaml':
 #
 #   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
+#   kubectl create secret generic app-token --from-literal=token=$(openssl rand -hex 16)
+#
+# Clients get app-token, never the cookie, and ask http://game-http:21580.
 #
 # To stop the whole cluster, scale it to 0, and later back to the same number: the players are in the volumes. For the same reason the
 # pods have no preStop hook with 'leave', which empties a volume.
@@ -22,6 +25,14 @@ spec:
   selector: {app: game}
   ports: [{name: nodes, port: 21500}]
 ---
+# For clients and for an Ingress. Unlike 'game', it leads only to pods that are ready.
+apiVersion: v1
+kind: Service
+metadata: {name: game-http}
+spec:
+  selector: {app: game}
+  ports: [{name: http, port: 21580, targetPort: http}]
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: app}
@@ -33,6 +44,7 @@ spec:
   template:
     metadata: {labels: {app: game}}
     spec:
+      terminationGracePeriodSeconds: 30 # a node drains for 3 s, and then needs 9 s at most
       securityContext: {runAsNonRoot: true, fsGroup: 65532}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -54,28 +66,37 @@ spec:
             - {name: STATEKEEPER_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             # A folder in the volume, since the volume itself belongs to root.
             - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
+            # Plain HTTP: whoever can listen on the network of the pods sees the token. Let TLS end at an Ingress, and encrypt that network
+            # if you do not trust it. Or set STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give both probes 'scheme: HTTPS'.
+            - {name: STATEKEEPER_HTTP, value: "0.0.0.0:21580"}
+            - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
+            - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/token}
+          ports: [{name: http, containerPort: 21580}]
           # A pod has started when all copies are in place, and on disk. So a rolling update waits for that before it stops the next pod,
           # and stands still while a disk takes nothing. The command gives up after a minute; a node that waits must not be ended for that.
+          # The other probes begin after this one, so they cannot end a node that still reads its folder.
           startupProbe:
             exec: {command: [statekeeper, --remsh, app, --eval, wait_safe]}
             periodSeconds: 2
             timeoutSeconds: 70
             failureThreshold: 1000000
-          # Ready is a node that serves.
+          # Ready is a node that serves, and has not been told to stop.
           readinessProbe:
-            exec: {command: [statekeeper, status]}
+            httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 7
           # Alive is a node that answers at all, also one that waits for others: to end that could lose the last copy of something.
           livenessProbe:
-            exec: {command: [statekeeper, --remsh, app, --eval, view]}
+            httpGet: {path: /healthz, port: http}
             timeoutSeconds: 7
             failureThreshold: 6
           volumeMounts:
             - {name: cookie, mountPath: /etc/statekeeper, readOnly: true}
+            - {name: token, mountPath: /etc/statekeeper-http, readOnly: true}
             - {name: data, mountPath: /var/lib/statekeeper}
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
+        - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
   # What each node holds. Give eight times the size of its players and backups: old versions stay until the node rewrites its files.
   volumeClaimTemplates:
     - metadata: {name: data}

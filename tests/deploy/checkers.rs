@@ -2,10 +2,14 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use super::files::{self, Container, UNIT};
 use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
+
+/// How long a node may take to stop after its drain, as the guide promises.
+const LEAVE_MAX: Duration = Duration::from_secs(9);
 
 /// Has a checker look at a file. If `probe` fails, this machine does not have it.
 fn check(what: &str, probe: &[&str], checker: &[&str]) {
@@ -64,6 +68,24 @@ fn the_pods_stop_by_sigterm_alone() {
 }
 
 #[test]
+fn each_platform_lets_a_node_drain_and_leave_before_it_kills() {
+    let help = Sandbox::new().run(&["--help"], "").stdout;
+    let (_, option) = help.split_once("--http-drain <MS>").expect("the option");
+    let (_, default) = option.split_once("[default:").expect("its default");
+    let drain_ms = default
+        .split(';')
+        .next()
+        .and_then(|it| it.trim().parse().ok());
+    let needed = Duration::from_millis(drain_ms.expect("a number")) + LEAVE_MAX;
+    for (platform, time) in files::stop_times() {
+        assert!(
+            time > needed,
+            "{platform} waits {time:?}, and a node needs {needed:?}"
+        );
+    }
+}
+
+#[test]
 fn the_program_knows_every_option_and_variable_of_the_files() {
     let sandbox = Sandbox::new();
     let unit = UNIT
@@ -74,10 +96,7 @@ fn the_program_knows_every_option_and_variable_of_the_files() {
         unit.collect(),
         Container::composed().command,
         Container::of_pod("app-0").command,
-        files::health_check(),
-        files::beside_pod("readinessProbe"),
-        files::beside_pod("livenessProbe"),
-        files::beside_pod("startupProbe"),
+        files::startup_probe(),
     ];
     let mut help = String::new();
     for command in &commands {

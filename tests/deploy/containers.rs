@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::Platform;
 use super::files::{self, Container};
 use super::machine::{COOKIE, Machines, give, write, write_names};
+use crate::support::http::TOKEN;
 
 /// How many containers are started in a test, at most.
 const STARTS_MAX: usize = 13;
@@ -64,10 +65,12 @@ impl Platform for Containers {
         let name = format!("{:012x}", 0xc0_ffee_0000_u64 + number as u64);
         let root = self.machines.sandbox.path(&name);
         write_names(&root, "");
-        write(&root, "run/secrets/cookie", COOKIE);
         fs::create_dir_all(root.join("home/nonroot")).expect("a home");
         let user = self.container.user;
-        give(&root.join("run/secrets/cookie"), user, user, 0o400);
+        for (file, secret) in [("run/secrets/cookie", COOKIE), ("run/secrets/token", TOKEN)] {
+            write(&root, file, secret);
+            give(&root.join(file), user, user, 0o400);
+        }
         give(&root.join("home/nonroot"), user, user, 0o700);
         self.mount_volume(&root);
         self.machines
@@ -80,6 +83,10 @@ impl Platform for Containers {
 
     fn lose(&self, node: &str) {
         self.machines.lose(node);
+    }
+
+    fn machines(&self) -> &Machines {
+        &self.machines
     }
 
     fn names(&self) -> Vec<String> {

@@ -1,6 +1,8 @@
 //! What the files of `examples/deploy` say: how a container and a pod are started, and how their health is checked.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -13,6 +15,9 @@ const KUBERNETES: &str = include_str!("../../examples/deploy/kubernetes.yaml");
 
 /// What the base of the image sets.
 const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
+
+/// The tests stop many nodes, and have no balancer that a node would have to wait for.
+pub(super) const NO_DRAIN: &str = "STATEKEEPER_HTTP_DRAIN=0";
 
 /// How a container is started.
 #[derive(Debug)]
@@ -30,10 +35,11 @@ impl Container {
         let user = instruction("USER").split(':').next();
         let mut command = words(&json(instruction("ENTRYPOINT")));
         command.extend(arguments);
+        let variables = instructions("ENV").flat_map(|line| line.split(' '));
         Self {
             user: user.and_then(|user| user.parse().ok()).expect("a number"),
-            variables: format!("{PATH} {}", instruction("ENV"))
-                .split(' ')
+            variables: variables
+                .chain([PATH, NO_DRAIN])
                 .map(str::to_owned)
                 .collect(),
             command,
@@ -61,7 +67,12 @@ impl Container {
 
     /// One of the compose file.
     pub(super) fn composed() -> Self {
-        Self::new(words(&documents(COMPOSE)[0]["services"]["game"]["command"]))
+        let service = service();
+        let mut container = Self::new(words(&service["command"]));
+        let variables = service["environment"].as_object().expect("a map").iter();
+        let variables = variables.map(|(name, value)| format!("{name}={}", word(value)));
+        container.variables.extend(variables);
+        container
     }
 
     /// That of the pod of this name.
@@ -84,15 +95,59 @@ pub(super) fn as_user(user: u32) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()
 }
 
-/// The arguments with which a container asks its node whether it is healthy.
+/// The command with which a container of the image asks its node whether it is healthy.
 pub(super) fn health_check() -> Vec<String> {
     let (_, command) = IMAGE.split_once(" CMD ").expect("a health check");
     words(&json(command))
 }
 
-/// The same for a probe that Kubernetes runs beside the node of a pod.
-pub(super) fn beside_pod(probe: &str) -> Vec<String> {
-    words(&pod()[probe]["exec"]["command"])
+/// The command that the compose file has in its place.
+pub(super) fn composed_health_check() -> Vec<String> {
+    let test = words(&service()["healthcheck"]["test"]);
+    assert_eq!(test[0], "CMD", "the image has no shell");
+    test[1..].to_vec()
+}
+
+/// The command that Kubernetes runs beside the node of a pod, until the pod has started.
+pub(super) fn startup_probe() -> Vec<String> {
+    words(&pod()["startupProbe"]["exec"]["command"])
+}
+
+/// What Kubernetes asks for in that probe, if the pod has that address.
+pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
+    let get = &pod()[probe]["httpGet"];
+    format!(
+        "http://{address}:{}{}",
+        pod_port(&get["port"]),
+        word(&get["path"])
+    )
+}
+
+/// The port of the pods to which the service for clients leads.
+pub(super) fn clients_port() -> u64 {
+    let all = documents(KUBERNETES);
+    let service = all.iter().find(|it| it["metadata"]["name"] == "game-http");
+    pod_port(&service.expect("a service")["spec"]["ports"][0]["targetPort"])
+}
+
+/// How long each platform lets a node stop before it kills the node.
+pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
+    let after = |file: &'static str, start: &str| {
+        let (_, rest) = file
+            .split_once(start)
+            .unwrap_or_else(|| panic!("no {start}"));
+        let seconds = rest.split(|letter: char| !letter.is_ascii_digit()).next();
+        Duration::from_secs(seconds.and_then(|it| it.parse().ok()).expect("seconds"))
+    };
+    [
+        ("systemd", after(UNIT, "\nTimeoutStopSec=")),
+        ("docker run", after(IMAGE, "--stop-timeout ")),
+        ("compose", after(COMPOSE, " stop_grace_period: ")),
+        (
+            "Kubernetes",
+            after(KUBERNETES, " terminationGracePeriodSeconds: "),
+        ),
+    ]
 }
 
 /// Whether Kubernetes runs something in a pod before it sends SIGTERM.
@@ -124,6 +179,21 @@ pub(super) fn variables() -> BTreeSet<&'static str> {
         .collect()
 }
 
+/// The service of the compose file.
+fn service() -> Value {
+    documents(COMPOSE)[0]["services"]["game"].clone()
+}
+
+/// The number of the port that has that name in the pods.
+fn pod_port(name: &Value) -> u64 {
+    let pod = pod();
+    let mut ports = pod["ports"].as_array().expect("a list").iter();
+    let port = ports
+        .find(|it| it["name"] == *name)
+        .expect("a port of that name");
+    port["containerPort"].as_u64().expect("a number")
+}
+
 /// The container of the pods.
 fn pod() -> Value {
     let all = documents(KUBERNETES);
@@ -139,9 +209,16 @@ fn documents(text: &str) -> Vec<Value> {
 
 /// What follows an instruction of the image.
 fn instruction(name: &str) -> &'static str {
-    let given = |line: &'static str| line.strip_prefix(name)?.strip_prefix(' ');
-    let mut given = IMAGE.lines().filter_map(given);
-    given.next().unwrap_or_else(|| panic!("no {name}"))
+    instructions(name)
+        .next()
+        .unwrap_or_else(|| panic!("no {name}"))
+}
+
+/// The same for each instruction of that name.
+fn instructions(name: &str) -> impl Iterator<Item = &'static str> {
+    IMAGE
+        .lines()
+        .filter_map(move |line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
 /// The value at the beginning of a text.

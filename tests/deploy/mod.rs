@@ -10,15 +10,18 @@
 mod checkers;
 mod clients;
 mod containers;
+mod dashboard;
 mod files;
 mod machine;
 mod pods;
+mod probes;
 mod systemd;
 
 use std::process::{Command, Stdio};
 use std::thread;
 
 use self::clients::Clients;
+use self::machine::Machines;
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
@@ -32,6 +35,9 @@ trait Platform: Sync {
 
     /// The machine of a node vanishes.
     fn lose(&self, node: &str);
+
+    /// What the nodes run on.
+    fn machines(&self) -> &Machines;
 
     /// The nodes that run.
     fn names(&self) -> Vec<String>;
@@ -107,14 +113,17 @@ fn lose_whole_and_start_again(platform: &dyn Platform) {
     }
 }
 
-/// Waits until the health checks of all nodes pass.
+/// Waits until all nodes serve.
 fn all_serve(platform: &dyn Platform) {
-    all_pass(platform, &files::health_check());
+    all_pass(
+        platform,
+        &["statekeeper", "status", "app"].map(str::to_owned),
+    );
 }
 
 /// Waits until each node says that the next one may be stopped.
 fn all_are_safe(platform: &dyn Platform) {
-    all_pass(platform, &files::beside_pod("startupProbe"));
+    all_pass(platform, &files::startup_probe());
 }
 
 fn all_pass(platform: &dyn Platform, check: &[String]) {
@@ -285,19 +294,4 @@ fn pods_that_were_scaled_down_are_not_waited_for() {
     ["app-1", "app-2"].iter().for_each(|node| pods.lose(node));
     (0..2).for_each(|_| pods.start());
     all_serve(&pods);
-}
-
-#[test]
-fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
-    let pods = match pods::Pods::new() {
-        Ok(pods) => pods,
-        Err(reason) => return skipped("pods, which need root", &reason),
-    };
-    pods.start();
-    wait_until("it is alive", || pods.run_as_told("app-0", "livenessProbe"));
-    assert!(!pods.run_as_told("app-0", "readinessProbe"));
-    (0..2).for_each(|_| pods.start());
-    wait_until("it is ready", || {
-        pods.run_as_told("app-0", "startupProbe") && pods.run_as_told("app-0", "readinessProbe")
-    });
 }

@@ -4,9 +4,10 @@ use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use super::Platform;
 use super::files::Container;
 use super::machine::{COOKIE, Machines, give, write, write_names};
-use super::{Platform, files};
+use crate::support::http::TOKEN;
 
 /// How many pods are started in a test, at most.
 const STARTS_MAX: usize = 13;
@@ -27,14 +28,6 @@ impl Pods {
             started: AtomicUsize::new(0),
         })
     }
-
-    /// Runs that probe of the file. Returns whether it succeeds.
-    pub(super) fn run_as_told(&self, node: &str, what: &str) -> bool {
-        let command = files::beside_pod(what);
-        let arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
-        let mut command = self.beside(node, &arguments).expect("it runs");
-        command.output().expect("it starts").status.success()
-    }
 }
 
 impl Platform for Pods {
@@ -45,16 +38,16 @@ impl Platform for Pods {
         let container = Container::of_pod(&name);
         let root = self.machines.sandbox.path(&name);
         write_names(&root, "");
-        write(&root, "etc/statekeeper/cookie", COOKIE);
         let volume = root.join("var/lib/statekeeper");
         fs::create_dir_all(&volume).expect("a volume");
         // Mounts belong to root, and to the group of the pod.
-        give(
-            &root.join("etc/statekeeper/cookie"),
-            0,
-            container.user,
-            0o440,
-        );
+        for (file, secret) in [
+            ("etc/statekeeper/cookie", COOKIE),
+            ("etc/statekeeper-http/token", TOKEN),
+        ] {
+            write(&root, file, secret);
+            give(&root.join(file), 0, container.user, 0o440);
+        }
         give(&volume, 0, container.user, 0o2770);
         let cable = self.started.fetch_add(1, Ordering::Relaxed);
         self.machines
@@ -67,6 +60,10 @@ impl Platform for Pods {
 
     fn lose(&self, node: &str) {
         self.machines.lose(node);
+    }
+
+    fn machines(&self) -> &Machines {
+        &self.machines
     }
 
     fn names(&self) -> Vec<String> {

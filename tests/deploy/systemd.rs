@@ -7,8 +7,9 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use super::Platform;
-use super::files::{UNIT, as_user};
+use super::files::{NO_DRAIN, UNIT, as_user};
 use super::machine::{COOKIE, Machines, give, write, write_names};
+use crate::support::http::TOKEN;
 use crate::support::node::lock;
 use crate::support::wait_until;
 
@@ -63,9 +64,11 @@ impl Systemd {
         );
         etc("group", &format!("root:x:0:\n{user}\n"));
         etc("machine-id", "");
-        let secret = format!("{HOME}/.statekeeper.cookie");
-        write(&root, &secret, COOKIE);
-        give(&root.join(secret), USER, USER, 0o600);
+        for (file, secret) in [(".statekeeper.cookie", COOKIE), ("http-token", TOKEN)] {
+            let file = format!("{HOME}/{file}");
+            write(&root, &file, secret);
+            give(&root.join(file), USER, USER, 0o600);
+        }
 
         let unit = |file: &str, text: &str| etc(&format!("systemd/system/{file}"), text);
         for target in ["sysinit", "basic", "shutdown", "network-online"] {
@@ -77,7 +80,10 @@ impl Systemd {
         );
         unit("statekeeper.service", UNIT);
         let log = format!("StandardError=append:/var/log/{name}");
-        let settings = format!("[Service]\n{log}\n{}\n", self.settings);
+        let settings = format!(
+            "[Service]\n{log}\nEnvironment={NO_DRAIN}\n{}\n",
+            self.settings
+        );
         unit("statekeeper.service.d/test.conf", &settings);
 
         let systemd = ["sh", "-c", BOOT, "systemd.sh", &self.group(name)];
@@ -124,6 +130,10 @@ impl Platform for Systemd {
     fn lose(&self, node: &str) {
         lock(&self.on).remove(node);
         self.machines.lose(node);
+    }
+
+    fn machines(&self) -> &Machines {
+        &self.machines
     }
 
     fn names(&self) -> Vec<String> {

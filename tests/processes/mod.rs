@@ -5,11 +5,13 @@
 
 mod addresses;
 mod attached;
+mod balancers;
 mod broken_logs;
 mod clocks;
 mod clusters;
 mod deadly_calls;
 mod disks;
+mod drills;
 mod elsewhere;
 mod exports;
 mod failover;
@@ -27,6 +29,7 @@ mod logging;
 mod nemesis;
 mod options;
 mod own_tls;
+mod page;
 mod partitions;
 mod players;
 mod refusals;
@@ -44,4 +47,5 @@ mod transcript;
 mod typed;
 mod unlinked;
 mod volumes;
+mod web;
 mod without_proc;

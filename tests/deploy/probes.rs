@@ -1,0 +1,121 @@
+//! What each platform asks a node about its health, and how clients get in. The questions are those of the files.
+
+use std::process::Command;
+
+use super::containers::Containers;
+use super::files::{self, UNIT};
+use super::pods::Pods;
+use super::systemd::Systemd;
+use super::{Platform, all_serve};
+use crate::support::http::TOKEN;
+use crate::support::skipped::skipped;
+use crate::support::wait_until;
+
+/// The commands that ask the first node, on its machine.
+struct Probes {
+    alive: Vec<String>,
+    ready: Vec<String>,
+    /// Where clients on other machines find a door.
+    door: String,
+}
+
+/// The platform has started its first node. That one lives, and is ready only when the others are there. Clients need the token.
+fn first_node_is_alive_before_it_is_ready(platform: &dyn Platform, probes: &Probes) {
+    let first = &platform.names()[0];
+    wait_until("it is alive", || passes(platform, first, &probes.alive));
+    assert!(!passes(platform, first, &probes.ready));
+
+    (0..2).for_each(|_| platform.start());
+    all_serve(platform);
+    wait_until("it is ready", || passes(platform, first, &probes.ready));
+    assert!(passes(platform, first, &probes.alive));
+
+    let other = &platform.names()[1];
+    let mut request = curl(&format!("{}/metrics", probes.door));
+    assert!(!passes(platform, other, &request));
+    request.extend(["--oauth2-bearer", TOKEN].map(str::to_owned));
+    assert!(passes(platform, other, &request));
+}
+
+fn passes(platform: &dyn Platform, node: &str, command: &[String]) -> bool {
+    let mut command = platform.machines().beside(node, command).expect("it runs");
+    // The variables of this test may name a proxy.
+    command.env_clear().env("PATH", "/usr/bin:/bin");
+    command.output().expect("it starts").status.success()
+}
+
+fn curl(url: &str) -> Vec<String> {
+    ["curl", "--fail", url].map(str::to_owned).into()
+}
+
+/// Whether this machine has these programs. If not, the test is named as skipped.
+fn has(programs: &[&str]) -> bool {
+    let is_missing = |it: &&&str| Command::new(it).arg("--help").output().is_err();
+    let missing = programs.iter().find(is_missing);
+    if let Some(program) = missing {
+        skipped(
+            "the probes of a platform",
+            &format!("{program} is not installed"),
+        );
+    }
+    missing.is_none()
+}
+
+#[test]
+fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
+    let pods = match Pods::new() {
+        Ok(pods) if has(&["curl"]) => pods,
+        Ok(_) => return,
+        Err(reason) => return skipped("pods, which need root", &reason),
+    };
+    pods.start();
+    // Kubernetes asks at the address of the pod, not on its loopback.
+    let address = pods.machines().address(0);
+    let probes = Probes {
+        alive: curl(&files::probe_url("livenessProbe", address)),
+        ready: curl(&files::probe_url("readinessProbe", address)),
+        door: format!("http://app-0.game:{}", files::clients_port()),
+    };
+    first_node_is_alive_before_it_is_ready(&pods, &probes);
+}
+
+/// Swarm takes the check of the image, and lets a container find only those that pass it.
+#[test]
+fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compose() {
+    let containers = match Containers::new() {
+        Ok(containers) if has(&["curl", "busybox"]) => containers,
+        Ok(_) => return,
+        Err(reason) => return skipped("containers, which need root", &reason),
+    };
+    containers.start();
+    // The wget of the image is that of BusyBox.
+    let of_busybox = |check| [vec!["busybox".to_owned()], check].concat();
+    let probes = Probes {
+        alive: of_busybox(files::health_check()),
+        ready: of_busybox(files::composed_health_check()),
+        door: "http://game:21580".to_owned(),
+    };
+    first_node_is_alive_before_it_is_ready(&containers, &probes);
+}
+
+#[test]
+fn a_machine_that_waits_for_others_is_alive_but_not_ready() {
+    let for_balancer = UNIT.lines().find(|line| line.starts_with("#Environment="));
+    let machines = match Systemd::new(&for_balancer.expect("a line to add")[1..]) {
+        Ok(machines) if has(&["curl"]) => machines,
+        Ok(_) => return,
+        Err(reason) => return skipped("machines with systemd, which need root", &reason),
+    };
+    machines.start();
+    let shown = |path| {
+        let is_it = |line: &&str| line.starts_with("#   curl ") && line.ends_with(path);
+        let line = UNIT.lines().find(is_it).expect("a command in the head");
+        line[1..].split_whitespace().map(str::to_owned).collect()
+    };
+    let probes = Probes {
+        alive: shown("/healthz"),
+        ready: shown("/readyz"),
+        door: "http://host1:21580".to_owned(),
+    };
+    first_node_is_alive_before_it_is_ready(&machines, &probes);
+}
