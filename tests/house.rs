@@ -261,6 +261,22 @@ fn the_program_and_the_examples_use_the_api_alone() {
     }
 }
 
+/// Their impls break the type inference of programs. The tests always have the feature `http`, so no compiler would notice.
+#[test]
+fn without_the_feature_http_the_library_uses_neither_serde_json_nor_axum() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    for path in sources(&root) {
+        let is_exempt = ["bin", "http"].contains(&module_of(&root, &path).as_str());
+        let uses =
+            |(_, line): &(usize, String)| line.contains("serde_json") || line.contains("axum");
+        assert!(
+            is_exempt || !code(&path).iter().any(uses),
+            "{}",
+            path.display()
+        );
+    }
+}
+
 #[test]
 fn the_protocol_is_pure() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
