@@ -72,7 +72,7 @@ pub struct CallCounts {
 }
 
 impl CallCounts {
-    /// The bounds of [`timed`](Self::timed).
+    /// The bounds of [`timed`](Self::timed). They never change, since nodes of other releases read the counts.
     pub const TIMES: &[Duration] = &[
         Duration::from_micros(25),
         Duration::from_micros(100),
@@ -91,6 +91,7 @@ impl CallCounts {
 }
 
 /// Something that needs an operator, for as long as it lasts: see [`Node::alarms`](crate::Node::alarms).
+// A further field needs `serde(default)`: older nodes do not send it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Alarm {

@@ -75,3 +75,15 @@ fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_t
             .contains("nothing was done: two nodes must be left")
     );
 }
+
+/// The drill waits for the disk of the node that hangs, until that node is voted out. Two nodes then have all copies.
+#[test]
+fn a_drill_kills_nobody_if_a_node_is_lost_while_it_prepares() {
+    let cluster = Cluster::start(3);
+    let a = cluster.node("a");
+    assert_eq!(a.ask("wait_safe"), "ok");
+    cluster.stop("c");
+    let refused = a.ask("drill b");
+    assert!(refused.contains("nothing was done"), "{refused}");
+    assert!(!cluster.sandbox.log("b").contains("a drill kills"));
+}

@@ -203,7 +203,7 @@ impl Switches for Switchboard {
                     .await
                     .map_err(|why| format!("{why:#}"));
             }
-            self.expect_end(node);
+            self.expect_end(node, true);
             let list = self.list();
             list.iter()
                 .filter(|it| it.name == *node)
@@ -228,10 +228,10 @@ impl Switches for Switchboard {
 }
 
 impl Switchboard {
-    /// Notes that this child is about to be killed on purpose.
-    pub(crate) fn expect_end(&self, node: &NodeName) {
+    /// Notes whether this child is about to be killed on purpose.
+    pub(crate) fn expect_end(&self, node: &NodeName, is_expected: bool) {
         for child in self.list().iter().filter(|it| it.name == *node) {
-            child.is_end_expected.store(true, Ordering::Relaxed);
+            child.is_end_expected.store(is_expected, Ordering::Relaxed);
         }
     }
 

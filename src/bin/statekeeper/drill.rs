@@ -68,7 +68,9 @@ async fn bearable(node: &Node) -> Result<u64, String> {
     node.wait_safe(READY_MAX)
         .await
         .map_err(|why| why.to_string())?;
-    let view = node.view();
+    if node.view().epoch != view.epoch {
+        return Err("a node has come or gone just now; look at 'view', and try again".to_owned());
+    }
     for member in &view.members {
         let vitals = timeout(READY_MAX, node.vitals_of(member))
             .await
@@ -94,11 +96,16 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
     let load = Load::begin(node, victim)
         .await
         .map_err(|why| format!("no drill, no node was lost: {why}"))?;
-    let killed = Instant::now();
-    let healed = match victim.kill(epoch).await {
-        Ok(()) => heal(node, epoch, killed).await,
-        Err(why) => Err(format!("{name} was not killed: {why}")),
-    };
+    let (killed, lost) = (Instant::now(), node.vitals().lost);
+    if let Err(why) = victim.kill(epoch).await {
+        // Without a kill, the counts show nothing.
+        let _ = load.end().await;
+        return Err(format!("no drill, {name} was not killed: {why}"));
+    }
+    let mut healed = heal(node, epoch, killed).await;
+    if node.vitals().lost == lost {
+        healed = Err(format!("{name} was not seen to end; see its log"));
+    }
     let counts = load.end().await;
     let again = start_again(node, victim).await;
     match (healed, counts) {

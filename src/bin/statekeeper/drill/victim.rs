@@ -113,14 +113,18 @@ impl Victim {
 
     /// Kills the node, if it is in the view of that epoch.
     pub(super) async fn kill(&self, epoch: u64) -> Result<(), String> {
-        if let Some(board) = cluster::switchboard() {
-            board.expect_end(self.name());
-        }
+        let expect_end = |is_expected| {
+            if let Some(board) = cluster::switchboard() {
+                board.expect_end(self.name(), is_expected);
+            }
+        };
+        expect_end(true);
         // A node that is killed gives no answer.
-        match self.ask(format!("{ORDER} {epoch}")).await {
-            Ok(refusal) => Err(refusal.concat()),
-            Err(_) => Ok(()),
-        }
+        let Ok(refusal) = self.ask(format!("{ORDER} {epoch}")).await else {
+            return Ok(());
+        };
+        expect_end(false);
+        Err(refusal.concat())
     }
 
     pub(super) fn how_to_start(&self) -> String {
