@@ -60,7 +60,7 @@
 //! leases) and the data (owners, keepers, directory). The same code is model-checked, simulated and run. Above it is the
 //! network, with one encrypted link between two nodes. Then come the ractor actors that drive the protocol, and [`Node`] on top.
 
-// The program compiles `http` as a module of its own, so that names this crate as any user does.
+// The program compiles `http` as a module of its own, so `http` calls this crate `statekeeper`, as any user does.
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 

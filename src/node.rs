@@ -696,8 +696,7 @@ impl Node {
 
     /// Whether a load balancer should send requests here: the node answers, and has not been told to leave.
     pub fn is_ready(&self) -> bool {
-        matches!(self.view().status, Status::Serving | Status::Syncing)
-            && !self.shared.drains.load(Ordering::Acquire)
+        self.view().status.answers() && !self.shared.drains.load(Ordering::Acquire)
     }
 
     /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user on this

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Utc};
 
-/// What one node does at one moment: see [`Node::vitals`](crate::Node::vitals). Counts begin with the start of the node.
+/// The numbers of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counts begin with the start of the node.
 // Nodes of neighbouring releases read these fields by their names.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -95,9 +95,9 @@ impl CallCounts {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Alarm {
-    /// Which alarm it is.
+    /// The kind of the alarm.
     pub kind: AlarmKind,
-    /// What is the case, and what to do.
+    /// The cause of the alarm, and the advice for an operator.
     pub text: String,
     /// When its cause began, in milliseconds since 1970.
     pub since_ms: u64,

@@ -116,7 +116,7 @@ impl Door {
         (response.status, body)
     }
 
-    /// The same for a request without a body.
+    /// Sends a request without a body, and checks its answer in the same way.
     #[track_caller]
     fn ask(&self, line: &str) -> (u16, Value) {
         self.answer(&Request::new(line))
@@ -143,10 +143,15 @@ fn problem((status, body): (u16, Value), wanted: (u16, &str, &str)) -> String {
     text("detail").to_owned()
 }
 
-fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Door) {
+/// Starts a solo node that has accounts, and no door.
+fn start_solo(builder: NodeBuilder) -> (Runtime, Node) {
     let runtime = Runtime::new().expect("a runtime");
-    let node = runtime.block_on(Node::builder("solo").register(Account).solo().start());
-    let node = node.expect("a node");
+    let node = runtime.block_on(builder.register(Account).solo().start());
+    (runtime, node.expect("a node"))
+}
+
+fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Door) {
+    let (runtime, node) = start_solo(Node::builder("solo"));
     let door = Door::open(&runtime, &node, options);
     (runtime, node, door)
 }

@@ -92,7 +92,7 @@ fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
 
 /// Whether this node began or ceased to answer requests, and why.
 fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
-    let answers = |info: &ViewInfo| matches!(info.status, Status::Serving | Status::Syncing);
+    let answers = |info: &ViewInfo| info.status.answers();
     if answers(now) {
         let begins = !answers(before);
         return begins.then(|| Line::News("this node answers requests".to_owned()));

@@ -77,7 +77,7 @@ impl Load {
         waiting.saturating_add(bytes) <= self.bytes_max && self.clients() < self.clients_max
     }
 
-    /// Whether half of the bytes or of the clients wait that may.
+    /// Whether the bytes or the clients that wait are beyond half of their limit.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes() > self.bytes_max / 2 || self.clients() > self.clients_max / 2
     }

@@ -1,4 +1,4 @@
-//! What the actors of a node note for its vitals and its alarms. No rule reads any of it.
+//! The actors of a node note here what its vitals, its alarms and `wait_safe` need. No rule of the protocol reads this.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -25,7 +25,7 @@ const ASK_MAX: Duration = Duration::from_millis(400);
 /// For so long all who ask get the same answer, since each one costs a connection to each member.
 const FRESH: Duration = Duration::from_millis(200);
 
-/// What the page can do with the other nodes of `--cluster`. Each error says why not, and what to do.
+/// Lets the page kill, start and fill the other nodes of `--cluster`. Each error says why not, and what to do.
 pub trait Switches: Send + Sync {
     /// The nodes that have a switch, and whether each runs.
     fn nodes(&self) -> Vec<(NodeName, bool)>;

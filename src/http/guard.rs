@@ -30,7 +30,7 @@ const BURST: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub struct Admitted;
 
-/// What all requests pass, but for those about health.
+/// Checks all requests, but for those about health.
 pub(super) struct Guard {
     token: Token,
     takes_any_host: bool,

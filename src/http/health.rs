@@ -1,4 +1,4 @@
-//! What a platform and a load balancer ask. These requests need no token, so the answers name nobody.
+//! Answers `/healthz` and `/readyz`. These requests need no token, so the answers name nobody.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -90,7 +90,7 @@ struct Details<'a> {
 
 impl Problem {
     /// The details, as one line of JSON.
-    pub(super) fn to_json(&self) -> String {
+    fn to_json(&self) -> String {
         let details = Details {
             title: self.status.canonical_reason().unwrap_or_default(),
             status: self.status.as_u16(),

@@ -19,7 +19,7 @@ use rmpv::Value;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use statekeeper::{CallId, Node, NodeName, Status, Version, ViewInfo};
+use statekeeper::{CallId, Node, NodeName, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
@@ -278,11 +278,9 @@ impl Follower {
     /// None ends the stream: the node leaves, ceases to serve, or cannot read the state. The next request of the client is told why.
     async fn next(&mut self) -> Option<Event> {
         let servers = Arc::clone(&self.servers);
-        let has_ceased =
-            |view: &ViewInfo| !matches!(view.status, Status::Serving | Status::Syncing);
         tokio::select! {
             event = self.next_change() => event,
-            _ = servers.node.wait_for(has_ceased) => None,
+            _ = servers.node.wait_for(|view| !view.status.answers()) => None,
         }
     }
 

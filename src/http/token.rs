@@ -1,6 +1,6 @@
 //! The secret that a client must show. It is in a file, since other users of a machine can read the arguments of a process.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -71,13 +71,9 @@ impl fmt::Debug for Token {
 
 /// Two nodes that start at once must agree, so the file gets its name when it is whole, and replaces none.
 fn create(path: &Path) -> io::Result<()> {
-    let mut token = String::new();
-    for byte in rand::random::<[u8; 16]>() {
-        write!(token, "{byte:02x}").expect("a string takes all");
-    }
     let dir = path.parent().filter(|dir| *dir != Path::new(""));
     let mut draft = NamedTempFile::new_in(dir.unwrap_or(Path::new(".")))?;
-    writeln!(draft, "{token}")?;
+    writeln!(draft, "{:032x}", rand::random::<u128>())?;
     draft.as_file().sync_all()?;
     match draft.persist_noclobber(path) {
         Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),

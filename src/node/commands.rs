@@ -178,10 +178,7 @@ impl Node {
 
     /// The lines of `counters` about this node's disk, if it has one.
     fn disk_counters(&self) -> Vec<String> {
-        let own = self
-            .disks()
-            .into_iter()
-            .find(|disk| disk.node == *self.name());
+        let own = self.own_disk();
         let Some((behind, bytes)) = own.and_then(|disk| disk.behind.zip(disk.bytes)) else {
             return Vec::new();
         };

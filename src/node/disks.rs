@@ -38,6 +38,11 @@ impl Node {
         standings.into_iter().map(info).collect()
     }
 
+    /// Finds this node among the [`disks`](Self::disks).
+    pub(super) fn own_disk(&self) -> Option<DiskInfo> {
+        self.disks().into_iter().find(|it| it.node == *self.name())
+    }
+
     /// Waits until the next node may be stopped: this node serves, all copies are in place, and each member that has a disk has its
     /// copies there. If all have one, they also have each change from before this call. In a rolling restart,
     /// call this on the node that was started last.
@@ -87,12 +92,8 @@ impl Node {
     /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotWritten`]: all have stopped.
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this round it has written, or is given up.
-        let serves = matches!(self.view().status, Status::Serving | Status::Syncing);
-        if serves
-            && !self
-                .flush(2 * Duration::from_millis(GIVEN_UP_AFTER.0))
-                .await
-        {
+        let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
+        if self.view().status.answers() && !self.flush(patience).await {
             let mut standings = self.shared.standings.subscribe();
             let told = standings.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
             let _ = timeout(Duration::from_secs(1), told).await;

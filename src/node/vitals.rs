@@ -25,7 +25,7 @@ impl Node {
     pub fn vitals(&self) -> Vitals {
         let (shared, tally) = (&self.shared, &self.shared.tally);
         let (view, holdings) = (self.view(), self.holdings());
-        let disk = self.disks().into_iter().find(|it| it.node == shared.name);
+        let disk = self.own_disk();
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
         Vitals {
             is_ready: self.is_ready(),
@@ -70,7 +70,7 @@ impl Node {
         self.shared.tally.meters.get_or_init(Meters::new);
     }
 
-    /// What needs an operator now, as this node sees it; the worst comes first. The log tells when each alarm begins and ends. The guide
+    /// Lists the alarms that this node has now, the worst one first. The log tells when each alarm begins and ends. The guide
     /// has [the list](crate::guide::monitoring#alarms).
     pub fn alarms(&self) -> Vec<Alarm> {
         lock(&self.shared.tally.alarms).clone()
@@ -86,7 +86,7 @@ impl Node {
         Some(Ok(vec![BASE64_STANDARD.encode(bytes)]))
     }
 
-    /// What all parts have together.
+    /// Adds up the holdings of all parts.
     pub(super) fn holdings(&self) -> Holdings {
         let parts = self.shared.parts.iter().map(|part| *lock(&part.holdings));
         parts.fold(Holdings::default(), |all, part| Holdings {

@@ -94,7 +94,7 @@ fn labels_in(query: &str, legend: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// What stands between each `start` and its `end`.
+/// Returns the texts between each `start` and its `end`.
 fn lists<'a>(text: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
     text.split(start)
         .skip(1)

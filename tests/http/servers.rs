@@ -5,9 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use statekeeper::Node;
 use statekeeper::config::Config;
-use tokio::runtime::Runtime;
 
-use super::{Account, Door, Three, problem, solo};
+use super::{Door, Three, problem, solo, start_solo};
 use crate::support::http::{Request, Response};
 use crate::support::{wait_for, wait_until};
 
@@ -111,13 +110,12 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
 
 #[test]
 fn an_unknown_outcome_is_told_as_such() {
-    let runtime = Runtime::new().expect("a runtime");
     let config = Config {
         call_timeout: Duration::from_millis(50),
         ..Config::new("solo")
     };
-    let node = runtime.block_on(Node::builder(config).register(Account).solo().start());
-    let door = Door::open(&runtime, &node.expect("a node"), |it| it);
+    let (runtime, node) = start_solo(Node::builder(config));
+    let door = Door::open(&runtime, &node, |it| it);
     let told = problem(
         door.call("a", r#""Hang""#),
         (504, "unknown_outcome", "unknown"),

@@ -7,7 +7,7 @@ use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use tokio::runtime::Runtime;
 
-use super::{Account, Call, Door, Three, problem, solo};
+use super::{Account, Call, Door, Three, problem, solo, start_solo};
 use crate::support::http::Request;
 use crate::support::{PATIENCE, wait_until};
 
@@ -67,12 +67,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
 
 #[test]
 fn a_node_that_is_told_to_leave_is_not_ready_at_once_and_goes_on_answering() {
-    let runtime = Runtime::new().expect("a runtime");
-    let node = Node::builder("solo")
-        .register(Account)
-        .solo()
-        .drain(PATIENCE);
-    let node = runtime.block_on(node.start()).expect("a node");
+    let (runtime, node) = start_solo(Node::builder("solo").drain(PATIENCE));
     let door = Door::open(&runtime, &node, |it| it);
     assert_eq!(door.ask("GET /readyz").0, 200);
     runtime.spawn(async move { node.leave().await });
@@ -158,11 +153,9 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
 
 #[test]
 fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
-    let runtime = Runtime::new().expect("a runtime");
     let mut config = statekeeper::config::Config::new("solo");
     (config.waiting_max, config.call_timeout) = (1, PATIENCE);
-    let node = runtime.block_on(Node::builder(config).register(Account).solo().start());
-    let node = node.expect("a node");
+    let (runtime, node) = start_solo(Node::builder(config));
     let account = node.server::<Account>("a");
     let client = runtime.spawn(async move { account.call(Call::Hang).await });
     wait_until("the alarm begins", || {

@@ -122,11 +122,6 @@ impl World {
             return None;
         }
         let leader = &self.process(each(there).next()?).me.id;
-        let missing = if roll.is_lossy() {
-            roll.lacking()
-        } else {
-            roll.missing()
-        };
         let restored = Restored {
             epoch: roll
                 .last_epoch()
@@ -136,7 +131,7 @@ impl World {
             memories: roll.memories(),
             holders: roll.holders(),
             behind: roll.behind(),
-            missing: missing.iter().map(|it| it.life.clone()).collect(),
+            missing: roll.left_out(),
             is_lossy: roll.is_lossy(),
         };
         Some((restored, is_impatient))

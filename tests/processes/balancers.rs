@@ -15,7 +15,7 @@ use nix::unistd::geteuid;
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, Response, TOKEN, door, with_door};
+use crate::support::http::{Request, Response, SITE, TOKEN, door, make_certificate, with_door};
 use crate::support::sandbox::{Killed, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
@@ -30,8 +30,6 @@ const AROUND_NGINX: &str = "daemon off; master_process off; pid nginx.pid; event
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAIN_PORT: u16 = 8080;
 const TLS_PORT: u16 = 8443;
-/// The name in the certificate.
-const SITE: &str = "game.example";
 
 /// How many clients make the load.
 const CLIENTS: usize = 4;
@@ -328,16 +326,6 @@ fn lose_answers(sandbox: &Sandbox, door: SocketAddr) -> (SocketAddr, Arc<AtomicU
         }
     });
     (addr, lost)
-}
-
-fn make_certificate(sandbox: &Sandbox) {
-    let mut openssl = sandbox.command("openssl");
-    let line =
-        format!("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={SITE}");
-    openssl.args(line.split(' ')).current_dir(sandbox.path(""));
-    openssl.args(["-out", "statekeeper.pem", "-keyout", "statekeeper.pem.key"]);
-    let ended = run(openssl, "");
-    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 fn reward(player: &str) -> Request {

@@ -144,7 +144,7 @@ struct Browser {
     count: u64,
     /// The exceptions of the page and the lines of its console, which also has each failed request and each breach of its policy.
     complaints: Vec<String>,
-    /// What the page gave for the last expression.
+    /// The value of the last expression.
     last_seen: Value,
     _process: Killed,
 }

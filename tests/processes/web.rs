@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, TOKEN, door, with_door};
+use crate::support::http::{Request, SITE, TOKEN, door, make_certificate, with_door};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::skipped::skipped;
@@ -24,7 +24,7 @@ fn logged(sandbox: &Sandbox, node: &str, text: &str) -> String {
     })
 }
 
-/// What a line prints in the shell of the system.
+/// Runs a line in the shell of the system, and returns its output.
 fn sh(line: &str) -> String {
     let ran = Command::new("sh")
         .args(["-c", line])
@@ -141,19 +141,17 @@ fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token
         return skipped("the door with TLS", "openssl or curl is not installed");
     }
     let cluster = pair(|sandbox, spec| {
-        let (cert, key) = (sandbox.path("cert.pem"), sandbox.path("key.pem"));
-        let (cert, key) = (cert.to_string_lossy(), key.to_string_lossy());
-        sh(&format!(
-            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=game.example -out {cert} -keyout {key}"
-        ));
-        spec.option("--http-cert", &cert).option("--http-key", &key)
+        make_certificate(sandbox);
+        let file = |name| sandbox.path(name).display().to_string();
+        spec.option("--http-cert", &file("statekeeper.pem"))
+            .option("--http-key", &file("statekeeper.pem.key"))
     });
     let sandbox = &cluster.sandbox;
     let (addr, line) = (door(sandbox, "a"), logged(sandbox, "a", "a reward: "));
-    let (cert, port, ip) = (sandbox.path("cert.pem"), addr.port(), addr.ip());
-    let line = line.replace(&ip.to_string(), "game.example");
+    let (cert, port, ip) = (sandbox.path("statekeeper.pem"), addr.port(), addr.ip());
+    let line = line.replace(&ip.to_string(), SITE);
     let line = format!(
-        "{line} --cacert {} --resolve game.example:{port}:{ip}",
+        "{line} --cacert {} --resolve {SITE}:{port}:{ip}",
         cert.display()
     );
     assert_eq!(sh(&line), r#"{"Ok":5}"#);

@@ -7,10 +7,13 @@ use serde_json::Value;
 
 use super::PATIENCE;
 use super::node::Spec;
-use super::sandbox::Sandbox;
+use super::sandbox::{Sandbox, run};
 
 /// The token of all doors in the tests.
 pub(crate) const TOKEN: &str = "the-token-of-the-tests";
+
+/// The name in the certificate of the tests.
+pub(crate) const SITE: &str = "game.example";
 
 /// A request that has the token, unless a test changes that.
 #[derive(Clone, Debug)]
@@ -157,6 +160,17 @@ pub(crate) fn write_token(file: &std::path::Path) {
         tempfile::NamedTempFile::new_in(file.parent().expect("a folder")).expect("a file");
     writeln!(draft, "{TOKEN}").expect("a file");
     draft.persist(file).expect("a file");
+}
+
+/// Writes a certificate for [`SITE`] into `statekeeper.pem`, and its key into `statekeeper.pem.key`.
+pub(crate) fn make_certificate(sandbox: &Sandbox) {
+    let mut openssl = sandbox.command("openssl");
+    let line =
+        format!("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={SITE}");
+    openssl.args(line.split(' ')).current_dir(sandbox.path(""));
+    openssl.args(["-out", "statekeeper.pem", "-keyout", "statekeeper.pem.key"]);
+    let ended = run(openssl, "");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 fn line(socket: &mut BufReader<TcpStream>) -> io::Result<String> {

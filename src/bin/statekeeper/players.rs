@@ -162,7 +162,7 @@ pub(crate) fn set_sure(is_sure: bool) {
     IS_SURE.store(is_sure, Relaxed);
 }
 
-/// What [`set_sure`] has set.
+/// Whether rewards and deletions are answered only when they are on disk.
 pub(crate) fn is_sure() -> bool {
     IS_SURE.load(Relaxed)
 }

@@ -141,8 +141,18 @@ impl<'a> Roll<'a> {
         self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
+    /// The members that a view names when it goes on from these folders: the missing ones, and after a possible loss all that lack something.
+    pub fn left_out(&self) -> Vec<NodeId> {
+        let seats = if self.is_lossy() {
+            self.lacking()
+        } else {
+            self.missing()
+        };
+        seats.into_iter().map(|seat| seat.life.clone()).collect()
+    }
+
     /// The missing members, and those whose disks have refused their last cuts.
-    pub fn lacking(&self) -> Vec<&Seat> {
+    fn lacking(&self) -> Vec<&Seat> {
         let missing = self.missing();
         self.last_lives(|it| missing.contains(&it) || self.has_refused(it))
     }

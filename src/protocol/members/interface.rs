@@ -219,6 +219,14 @@ pub enum Status {
     Leaving,
 }
 
+impl Status {
+    /// Whether a node with this status answers requests.
+    #[doc(hidden)]
+    pub fn answers(self) -> bool {
+        matches!(self, Self::Serving | Self::Syncing)
+    }
+}
+
 /// Why a node waits for another one because of a folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {

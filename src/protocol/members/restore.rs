@@ -190,19 +190,13 @@ impl Restore {
         if (waits || refuses || is_outdated) && !self.is_accepted {
             return None;
         }
-        let missing = if is_lossy {
-            roll.lacking()
-        } else {
-            roll.missing()
-        };
-        let missing = missing.into_iter().map(|seat| seat.life.clone());
         Some(view.next(&[], None, &[]).with_restored(Restored {
             epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
             disks: roll.disks(),
             memories: roll.memories(),
             holders: roll.holders(),
             behind: roll.behind(),
-            missing: missing.collect(),
+            missing: roll.left_out(),
             is_lossy,
         }))
     }

@@ -14,10 +14,10 @@ use crate::{cluster, usage};
 /// The first word of the lines of a drill.
 pub(crate) const ORDER: &str = "statekeeper:drill";
 
-/// Who starts the node of this process again.
+/// The way in which the node of this process is started again.
 static RESTART: OnceLock<Restart> = OnceLock::new();
 
-/// Who starts a node again.
+/// The way in which a killed node is started again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Restart {
     /// Nobody can: it is the first node of `--cluster`, and all others end with it.

@@ -1,8 +1,8 @@
 //! Accepts the connections of the door for HTTP, and sees to it that no client keeps others out.
 //!
 //! A client that is slow to ask or to read loses its connection. At the limit of connections, the oldest one that has never shown the
-//! token makes room. An eighth of the places always counts as such, token or not. So nobody can use up the files of the node, or keep a
-//! balancer's questions out.
+//! token makes room. The last eighth of the connections may have to make room with the token, too. So nobody can use up the files of
+//! the node, or keep a balancer's questions out.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -3,8 +3,7 @@
 use super::Engine;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::messages::{Copied, Patch, Record};
-use crate::protocol::engine::slots::Holdings;
-use crate::protocol::engine::slots::Own;
+use crate::protocol::engine::slots::{Holdings, Own};
 use crate::protocol::engine::store::bases::Bases;
 use crate::protocol::engine::{directory, leave, owner, rest, timers};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
@@ -57,7 +56,7 @@ impl Engine {
         self.slots.servers()
     }
 
-    /// The same, by their kind.
+    /// Counts the servers of this part by their roles.
     pub fn holdings(&self) -> Holdings {
         self.slots.holdings()
     }
