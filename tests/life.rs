@@ -494,10 +494,18 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             // An executor whose tasks cannot be woken waits for an answer.
             let mut context = std::task::Context::from_waker(&broken);
             let slow = node.server::<Sums>("slow");
-            let mut waiting = Box::pin(slow.call(|to| Call::Add(1, to)));
-            if waiting.as_mut().poll(&mut context).is_pending() {
-                assert_eq!(add(&node, "slow").await, Ok(2 * round));
+            // On a busy machine the answer may be there at the first look.
+            let waiting = loop {
+                let mut call = Box::pin(slow.call(|to| Call::Add(1, to)));
+                if call.as_mut().poll(&mut context).is_pending() {
+                    break call;
+                }
+            };
+            while !WAS_WOKEN.swap(false, SeqCst) {
+                tokio::task::yield_now().await;
             }
+            let sum = waiting.await.expect("the answer is there");
+            assert_eq!(add(&node, "slow").await, Ok(sum + 1));
             let unborn = node.server::<Hostile>("unborn");
             assert!(unborn.call(Attack::Error).await.is_err());
             let door = statekeeper::door::Attached::to("a", None).expect("a door");
@@ -509,7 +517,6 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             let _ = node.kill::<Hostile>("one").await;
             assert_eq!(add(&node, "other").await, Ok(round));
         }
-        assert!(WAS_WOKEN.load(SeqCst));
         assert_eq!(node.leave().await, Ok(()));
         // The last handle drops the server types, in the task of the application.
         let dropped = std::panic::AssertUnwindSafe(async { drop((node, server)) });
