@@ -15,33 +15,42 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
+use statekeeper::{AlarmKind, BoxError, CallCounts, Node, Vitals};
 
 use super::problem::Problem;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// The last line of that format.
+const END: &str = "# EOF";
 
-pub(super) fn routes(node: &Node, own: Registry) -> Router {
-    // The prefix and the labels of the program's registry must not rename our metrics.
+/// A function that writes metrics in the text format of OpenMetrics.
+pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
+
+pub(super) fn routes(node: &Node, mut sources: Vec<Source>) -> Router {
     let mut ours = Registry::with_prefix("statekeeper");
     ours.register_collector(Box::new(OfNode(node.clone())));
+    sources.push(Box::new(move || {
+        let mut written = String::new();
+        text::encode_registry(&mut written, &ours)?;
+        Ok(written)
+    }));
     Router::new()
         .route("/metrics", get(show))
-        .with_state(Arc::new([own, ours]))
+        .with_state(Arc::from(sources))
 }
 
-async fn show(State(registries): State<Arc<[Registry; 2]>>) -> Result<impl IntoResponse, Problem> {
+async fn show(State(sources): State<Arc<[Source]>>) -> Result<impl IntoResponse, Problem> {
     let mut body = String::new();
-    let written = registries
-        .iter()
-        .try_for_each(|it| text::encode_registry(&mut body, it));
-    written
-        .and_then(|()| text::encode_eof(&mut body))
-        .map_err(|_| {
-            let detail = "a collector of this program has failed; see its log";
+    for source in &*sources {
+        let written = source().map_err(|error| {
+            let detail = format!("this program cannot write its metrics: {error}");
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", detail)
         })?;
-    Ok(([(CONTENT_TYPE, OPEN_METRICS)], body))
+        // Prometheus refuses the whole text if it has an empty line, or an end before its end.
+        let lines = written.lines().filter(|line| !["", END].contains(line));
+        body.extend(lines.flat_map(|line| [line, "\n"]));
+    }
+    Ok(([(CONTENT_TYPE, OPEN_METRICS)], body + END + "\n"))
 }
 
 #[derive(Debug)]

@@ -34,20 +34,14 @@ mod metrics;
 mod page;
 mod problem;
 mod servers;
+mod service;
 mod token;
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use axum::Router;
-use axum::body::{Bytes, HttpBody};
-use axum::http::Request;
 use axum::middleware::from_fn_with_state;
-use axum::response::Response;
-use futures_util::future::BoxFuture;
-use prometheus_client::registry::Registry;
 use statekeeper::{BoxError, GenServer, Node};
 
 use self::exposed::Types;
@@ -57,8 +51,7 @@ use self::guard::Guard;
 pub use cluster::Switches;
 #[doc(hidden)]
 pub use guard::Admitted;
-/// The crate of the [metrics](Http::metrics), in the version that this one uses.
-pub use prometheus_client;
+pub use service::{Body, Service};
 pub use token::{Token, TokenError};
 
 /// How many requests a second the door takes, unless [`Http::rate_max`] says otherwise.
@@ -69,7 +62,7 @@ pub struct Http {
     node: Node,
     token: Token,
     types: Types,
-    registry: Registry,
+    metrics: Vec<metrics::Source>,
     takes_any_host: bool,
     rate_max: u32,
     switches: Option<Arc<dyn Switches>>,
@@ -83,7 +76,7 @@ impl Http {
             node: node.clone(),
             token,
             types: Types::default(),
-            registry: Registry::default(),
+            metrics: Vec::new(),
             takes_any_host: false,
             rate_max: RATE_MAX,
             switches: None,
@@ -105,10 +98,25 @@ impl Http {
         self
     }
 
-    /// Shows your own metrics at `/metrics`, before those of the node.
+    /// Shows your own metrics at `/metrics`, before those of the node. The door calls `text` at each request, and each further function
+    /// that you give it. They return the text format of OpenMetrics, with or without its last line `# EOF`, from whichever crate you like.
+    ///
+    /// ```
+    /// # use statekeeper::http::Http;
+    /// # fn add(door: Http, registry: prometheus_client::registry::Registry) -> Http {
+    /// door.metrics(move || {
+    ///     let mut text = String::new();
+    ///     prometheus_client::encoding::text::encode(&mut text, &registry)?;
+    ///     Ok(text)
+    /// })
+    /// # }
+    /// ```
     #[must_use]
-    pub fn metrics(mut self, registry: Registry) -> Self {
-        self.registry = registry;
+    pub fn metrics(
+        mut self,
+        text: impl Fn() -> Result<String, BoxError> + Send + Sync + 'static,
+    ) -> Self {
+        self.metrics.push(Box::new(text));
         self
     }
 
@@ -141,13 +149,13 @@ impl Http {
         let types = self.types.names();
         let guarded = Router::new()
             .merge(page::routes())
-            .merge(metrics::routes(&self.node, self.registry))
+            .merge(metrics::routes(&self.node, self.metrics))
             .merge(cluster::routes(&self.node, types, self.switches))
             .merge(servers::routes(&self.node, self.types))
             .fallback(problem::no_route)
             .method_not_allowed_fallback(problem::no_method)
             .layer(from_fn_with_state(Arc::new(guard), guard::check));
-        Service(health::routes(&self.node).merge(guarded))
+        Service::of(health::routes(&self.node).merge(guarded))
     }
 }
 
@@ -157,26 +165,5 @@ impl fmt::Debug for Http {
             .field("node", self.node.name())
             .field("types", &self.types.names())
             .finish_non_exhaustive()
-    }
-}
-
-/// The door as a `tower` service. Clones share its limits. The limits of connections are those of the web server that mounts it.
-#[derive(Clone, Debug)]
-pub struct Service(Router);
-
-impl<B> tower_service::Service<Request<B>> for Service
-where
-    B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
-{
-    type Response = Response;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        Box::pin(self.0.call(request))
     }
 }

@@ -1,8 +1,9 @@
 //! Health, metrics, alarms, and the cluster at one glance.
 
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
 use serde_json::json;
-use statekeeper::http::prometheus_client::metrics::counter::Counter;
-use statekeeper::http::prometheus_client::registry::Registry;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use tokio::runtime::Runtime;
@@ -28,7 +29,13 @@ fn alarms(node: &Node) -> Vec<AlarmKind> {
 fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program() {
     let (mut registry, own) = (Registry::with_prefix("shop"), Counter::<u64>::default());
     registry.register("orders", "Orders", own.clone());
-    let (runtime, node, door) = solo(|it| it.metrics(registry));
+    let of_registry = move || {
+        let mut text = String::new();
+        encode(&mut text, &registry)?;
+        Ok(text)
+    };
+    let by_hand = || Ok("\nshop_open 1".to_owned());
+    let (runtime, node, door) = solo(|it| it.metrics(of_registry).metrics(by_hand));
     own.inc();
     door.call("a", r#"{"Add": [1]}"#);
     door.call("a", r#""Crash""#);
@@ -36,6 +43,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
     assert_eq!(runtime.block_on(account.call(|to| Call::Add(1, to))), Ok(1));
     for (name, value) in [
         ("shop_orders_total", 1.0),
+        ("shop_open", 1.0),
         (r#"statekeeper_calls_total{type="account"}"#, 3.0),
         (
             r#"statekeeper_call_failures_total{type="account",outcome="not_done"}"#,
@@ -62,7 +70,9 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
     wait_until("both servers count", || {
         metric(&door, r#"statekeeper_servers{state="awake"}"#) == Some(2.0)
     });
-    assert!(door.text("GET /metrics").ends_with("# EOF\n"));
+    let text = door.text("GET /metrics");
+    assert_eq!(text.find("# EOF\n"), Some(text.len() - 6), "{text}");
+    assert!(!text.contains("\n\n"), "{text}");
 }
 
 #[test]
