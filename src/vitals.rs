@@ -31,7 +31,8 @@ pub struct Vitals {
     pub awake: u64,
     /// Its copies of servers at rest.
     pub at_rest: u64,
-    /// Its copies of servers that live on other nodes.
+    /// Its copies of servers that live on other nodes. When a new node takes over as their keeper, this one may still hold an older copy.
+    /// So all nodes together may keep more copies than there are backups.
     pub kept: u64,
     /// How many of all these are known to lack a copy on another node.
     pub copies_missing: u64,

@@ -69,7 +69,10 @@ fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
 
     browser.tab_to("#play");
     browser.press(Key::SPACE);
-    browser.wait_text("#totals", "13 servers are awake, with 13 backups");
+    browser.wait_text(
+        "#totals",
+        "13 servers are awake, and other nodes keep 13 copies",
+    );
     browser.wait(&owners, json!(["app_node1", "app_node2", "app_node3"]));
 
     browser.tab_to("[aria-label='Kill app_node2']");
@@ -91,6 +94,7 @@ fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
     assert_eq!(safe.code, Some(0), "{safe:?}");
     browser.tab_to("[aria-label='Kill app_node3']");
     browser.press(Key::ENTER);
+    // The first node may be a keeper as well: a reward that was with the killed node is a suspect, and brings its player to the second.
     browser.wait(&format!("{keepers}.includes('app_node2')"), json!(true));
 
     browser.tab_to("#play");
