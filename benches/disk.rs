@@ -3,7 +3,7 @@
 //! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The folders are in the directory for
 //! temporary files (`TMPDIR`), which should be on a real disk.
 //!
-//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--start]`
+//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control] [--start]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
@@ -29,7 +29,7 @@ fn main() -> ExitCode {
 }
 
 fn drive() -> Res<()> {
-    let options = Options::parse(&pairs::OPTIONS, &["--start"])?;
+    let options = Options::parse(&pairs::OPTIONS, &["--control", "--start"])?;
     if options.has("--start") {
         return start_of_all();
     }

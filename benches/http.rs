@@ -1,7 +1,7 @@
 //! What the door for HTTP costs the calls that do not use it. Each node counts and times its calls, and is asked twice a second for its
-//! metrics and for the vitals of all members, as by Prometheus and an open page. `support/pairs.rs` has the method.
+//! metrics. One is asked as often for the vitals of all members, as by an open page. `support/pairs.rs` has the method.
 //!
-//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N]`
+//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
@@ -26,6 +26,6 @@ fn drive() -> Res<()> {
         has_door,
         ..Mode::default()
     };
-    let options = Options::parse(&pairs::OPTIONS, &[])?;
+    let options = Options::parse(&pairs::OPTIONS, &["--control"])?;
     pairs::compare(&options, [false, true].map(mode), "the door")
 }

@@ -1,9 +1,15 @@
-//! Compares two kinds of clusters, in pairs of new ones with three nodes each. The two take turns under the same load: clients in every node
-//! reward players at random. The figures are the quartiles of the ratios of the pairs.
+//! Compares two kinds of clusters, in pairs of new ones with three nodes each. Clients in every node reward players at random. The figures are
+//! the quartiles of the ratios of the pairs. With `--control`, both clusters are of the first kind: that shows how much the method can tell.
+//!
+//! Both clusters run at the same time, and on one core. So whatever else slows the machine slows both. On two cores, equal clusters differ by
+//! a tenth or more, by how their threads happen to wake each other.
 
 use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
+
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
 
 use super::Res;
 use super::fleet::{Fleet, Mode};
@@ -20,25 +26,23 @@ pub(crate) const OPTIONS: [&str; 4] = ["--pairs", "--players", "--in-flight", "-
 
 /// Prints what the second kind costs against the first one, which lacks `what`.
 pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()> {
+    keep_to_one_core()?;
+    let modes = [modes[0], modes[usize::from(!options.has("--control"))]];
     let players = options.value("--players", 10_000)?;
     let in_flights = options.list("--in-flight", &[64, 1_024])?;
     let time = Duration::from_secs(options.value("--seconds", 2)?);
     let (mut cpu, mut memory) = (vec![Vec::new(); in_flights.len()], Vec::new());
     for pair in 0..options.value("--pairs", 20)? {
         let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
-        let mut fleets = [
-            filled(dirs[0].path(), modes[0], players)?,
-            filled(dirs[1].path(), modes[1], players)?,
-        ];
+        // The kinds take turns in being started first.
+        let start = |which: usize| filled(dirs[which].path(), modes[which], players);
+        let mut fleets = [start(pair % 2)?, start(1 - pair % 2)?];
+        fleets.rotate_left(pair % 2);
         sleep(CATCH_UP);
         let resident = |fleet: &Fleet| Res::Ok(fleet.resident()?.iter().sum::<u64>() as f64);
         memory.push(resident(&fleets[1])? / resident(&fleets[0])?);
         for (in_flight, ratios) in in_flights.iter().zip(&mut cpu) {
-            let mut costs = [0.0; 2];
-            for which in [pair % 2, 1 - pair % 2] {
-                costs[which] = cost(&mut fleets[which], in_flight / NODES, players, time)?;
-            }
-            let [without, with] = costs;
+            let [without, with] = costs(&mut fleets, in_flight / NODES, players, time)?;
             eprintln!(
                 "pair {pair}, {in_flight} in flight: {without:.2} us without {what}, {with:.2} us with"
             );
@@ -62,19 +66,38 @@ pub(crate) fn filled(dir: &Path, mode: Mode, players: usize) -> Res<Fleet> {
     Ok(fleet)
 }
 
-/// The microseconds that all nodes together spend on a reward. The load is steady before and after the measured time.
-fn cost(fleet: &mut Fleet, in_flight: usize, players: usize, time: Duration) -> Res<f64> {
-    fleet.load(in_flight, players)?;
-    sleep(CATCH_UP / 2);
-    let (from, before) = (now_us(), fleet.cpu_us()?);
-    sleep(time);
-    let (to, after) = (now_us(), fleet.cpu_us()?);
-    let answers = fleet.window(from, to)?.answers;
-    if let (1.., reason) = fleet.stop()? {
-        return Err(format!("a reward failed: {reason}").into());
+/// The microseconds that all nodes of each cluster together spend on a reward. The load is steady before and after the measured time.
+fn costs(
+    fleets: &mut [Fleet; 2],
+    in_flight: usize,
+    players: usize,
+    time: Duration,
+) -> Res<[f64; 2]> {
+    for fleet in &mut *fleets {
+        fleet.load(in_flight, players)?;
     }
     sleep(CATCH_UP / 2);
-    Ok((after - before) as f64 / answers as f64)
+    let mark = |fleet: &Fleet| Res::Ok((now_us(), fleet.cpu_us()?));
+    let before = [mark(&fleets[0])?, mark(&fleets[1])?];
+    sleep(time);
+    let after = [mark(&fleets[0])?, mark(&fleets[1])?];
+    let mut costs = [0.0; 2];
+    for (which, fleet) in fleets.iter_mut().enumerate() {
+        let ((from, cpu_before), (to, cpu_after)) = (before[which], after[which]);
+        costs[which] = (cpu_after - cpu_before) as f64 / fleet.window(from, to)?.answers as f64;
+        if let (1.., reason) = fleet.stop()? {
+            return Err(format!("a reward failed: {reason}").into());
+        }
+    }
+    sleep(CATCH_UP / 2);
+    Ok(costs)
+}
+
+/// This holds for the processes that this thread starts, too.
+fn keep_to_one_core() -> Res<()> {
+    let mut cores = CpuSet::new();
+    cores.set(sched_getcpu()?)?;
+    Ok(sched_setaffinity(Pid::from_raw(0), &cores)?)
 }
 
 fn quartiles(mut ratios: Vec<f64>, what: &str) -> String {
