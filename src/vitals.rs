@@ -24,9 +24,9 @@ pub struct Vitals {
     /// For how long the node may answer without hearing from the others. None if it is solo.
     pub lease_ms: Option<u64>,
     /// How many nodes it has seen join.
-    pub joined: u64,
+    pub nodes_joined: u64,
     /// How many nodes it has seen vanish without leaving.
-    pub lost: u64,
+    pub nodes_lost: u64,
     /// The servers that live on this node.
     pub awake: u64,
     /// Its copies of servers at rest.
@@ -58,7 +58,7 @@ pub struct Vitals {
 #[non_exhaustive]
 pub struct CallCounts {
     /// The name of the server type.
-    pub server: String,
+    pub server_type: String,
     /// How many have begun.
     pub calls: u64,
     /// How many of them have failed, and [were not done](crate::Outcome::NotDone).

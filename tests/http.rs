@@ -89,7 +89,7 @@ impl Door {
     fn open(runtime: &Runtime, node: &Node, options: impl FnOnce(Http) -> Http) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         write_token(&dir.path().join("token"));
-        let token = Token::load(dir.path().join("token")).expect("a token");
+        let token = Token::read_or_create(dir.path().join("token")).expect("a token");
         let door = options(Http::new(node, token).expose::<Account>());
         let app = Router::new().route("/own", get(async || "own"));
         let app = app.nest_service(MOUNT, door.service());

@@ -77,9 +77,10 @@ async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_door: b
     };
     let node = builder.start().await?;
     if has_door {
-        let token = Token::load(node.data().ok_or("no data directory")?.join("http-token"))?;
+        let token =
+            Token::read_or_create(node.data().ok_or("no data directory")?.join("http-token"))?;
         let door = Http::new(&node, token.clone()).service();
-        tokio::spawn(look_in(door, token));
+        tokio::spawn(look_in(door, token, name == "n0"));
     }
     let views = Views::default();
     let watcher = tokio::spawn(watch(node.clone(), views.clone()));
@@ -228,10 +229,10 @@ impl Role {
     }
 }
 
-/// Asks the door what Prometheus and the page ask.
-async fn look_in(door: Service, token: Token) {
+/// Asks the door what Prometheus asks, and what the page asks if it is open here.
+async fn look_in(door: Service, token: Token, has_page: bool) {
     loop {
-        for path in ["metrics", "cluster"] {
+        for path in ["metrics"].into_iter().chain(has_page.then_some("cluster")) {
             let request = Request::get(format!("http://localhost/{path}?token={}", token.as_str()));
             let request = request.body(Body::empty()).expect("it is a request");
             let Ok(response) = door.clone().oneshot(request).await;

@@ -34,7 +34,7 @@ class Sessions:
         self._ask("DELETE", self._path(name))
 
     def count(self, prefix=""):
-        return self._ask("GET", "/counts/session?" + urllib.parse.urlencode({"prefix": prefix}))
+        return self._ask("GET", "/counts/session?" + urllib.parse.urlencode({"prefix": prefix}))["count"]
 
     def list(self, prefix=""):
         after = ""

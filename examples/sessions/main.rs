@@ -21,7 +21,7 @@ async fn main() -> Result<(), BoxError> {
     let mut ports = std::env::args().skip(1);
     let port: u16 = ports.next().map_or(Ok(8301), |port| port.parse())?;
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
-    let token = Token::load(
+    let token = Token::read_or_create(
         std::env::home_dir()
             .ok_or("no home")?
             .join(".sessions-token"),

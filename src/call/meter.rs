@@ -72,7 +72,7 @@ impl Meters {
     pub(crate) fn counts(&self) -> Vec<CallCounts> {
         let meters = self.0.iter().filter_map(OnceLock::get);
         let mut counts = Vec::from_iter(meters.map(|meter| meter.counts()));
-        counts.sort_by(|a, b| a.server.cmp(&b.server));
+        counts.sort_by(|a, b| a.server_type.cmp(&b.server_type));
         counts
     }
 }
@@ -100,7 +100,7 @@ impl Meter {
         };
         let timed = (0..=CallCounts::TIMES.len()).map(|at| sum(&|it| &it.timed[at]));
         CallCounts {
-            server: self.name.to_owned(),
+            server_type: self.name.to_owned(),
             calls: sum(&|it| &it.calls),
             not_done: sum(&|it| &it.not_done),
             unknown: sum(&|it| &it.unknown),

@@ -1,70 +1,61 @@
 //! The vitals of a node for Prometheus. They are read when it asks. `examples/deploy/grafana.json` uses these names.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeLabelValue, LabelValueEncoder, NoLabelSet, text,
-};
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use statekeeper::{AlarmKind, BoxError, CallCounts, Node, Vitals};
+use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
 
-use super::problem::Problem;
+use super::own_metrics::OwnMetrics;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// The last line of that format.
-const END: &str = "# EOF";
 
-/// A function that writes metrics in the text format of OpenMetrics.
-pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
-
-pub(super) fn routes(node: &Node, mut sources: Vec<Source>) -> Router {
-    let mut ours = Registry::with_prefix("statekeeper");
-    ours.register_collector(Box::new(OfNode(node.clone())));
-    sources.push(Box::new(move || {
-        let mut written = String::new();
-        text::encode_registry(&mut written, &ours)?;
-        Ok(written)
-    }));
+pub(super) fn routes(node: &Node, own: OwnMetrics) -> Router {
     Router::new()
         .route("/metrics", get(show))
-        .with_state(Arc::from(sources))
+        .with_state((node.clone(), Arc::new(own)))
 }
 
-async fn show(State(sources): State<Arc<[Source]>>) -> Result<impl IntoResponse, Problem> {
-    let mut body = String::new();
-    for source in &*sources {
-        let written = source().map_err(|error| {
-            let detail = format!("this program cannot write its metrics: {error}");
-            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", detail)
-        })?;
-        // Prometheus refuses the whole text if it has an empty line, or an end before its end.
-        let lines = written.lines().filter(|line| !["", END].contains(line));
-        body.extend(lines.flat_map(|line| [line, "\n"]));
-    }
-    Ok(([(CONTENT_TYPE, OPEN_METRICS)], body + END + "\n"))
+async fn show(State((node, own)): State<(Node, Arc<OwnMetrics>)>) -> impl IntoResponse {
+    let own = own.text().await;
+    let own_failure = own.as_ref().err().cloned();
+    let mut ours = Registry::with_prefix("statekeeper");
+    ours.register_collector(Box::new(OfNode { node, own_failure }));
+    let mut body = own.unwrap_or_default();
+    text::encode(&mut body, &ours).expect("a string takes all");
+    ([(CONTENT_TYPE, OPEN_METRICS)], body)
 }
 
 #[derive(Debug)]
-struct OfNode(Node);
+struct OfNode {
+    node: Node,
+    /// Why the metrics of the program are missing.
+    own_failure: Option<String>,
+}
 
 impl Collector for OfNode {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let vitals = self.0.vitals();
+        let vitals = self.node.vitals();
         // A gauge, since tools for the older format stop at the type `info`.
         let mut info =
             to.encode_descriptor("node_info", "Which node this is.", None, MetricType::Gauge)?;
-        let (node, release) = (self.0.name().as_str(), env!("CARGO_PKG_VERSION"));
-        info.encode_family(&[("node", Text(node)), ("release", Text(release))])?
+        let (node, release) = (self.node.name().as_str(), env!("CARGO_PKG_VERSION"));
+        info.encode_family(&[("node", node), ("release", release)])?
             .encode_gauge(&1_i64)?;
+        if let Some(reason) = &self.own_failure {
+            let help = "The metrics of the program are missing.";
+            to.encode_descriptor("own_metrics_failed", help, None, MetricType::Gauge)?
+                .encode_family(&[("reason", reason.as_str())])?
+                .encode_gauge(&1_i64)?;
+        }
         gauges(&vitals, &mut to)?;
         counters(&vitals, &mut to)?;
         calls(&vitals.calls, &mut to)
@@ -145,12 +136,12 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         (
             "nodes_joined",
             "Nodes that this one has seen join.",
-            it.joined,
+            it.nodes_joined,
         ),
         (
             "nodes_lost",
             "Nodes that this one has seen vanish without leaving.",
-            it.lost,
+            it.nodes_lost,
         ),
         ("crashes", "Crashes of servers on this node.", it.crashes),
     ] {
@@ -168,7 +159,7 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         MetricType::Counter,
     )?;
     for it in types {
-        let labels = [("type", Text(&it.server))];
+        let labels = [("type", &*it.server_type)];
         calls
             .encode_family(&labels)?
             .encode_counter::<NoLabelSet, _, u64>(&it.calls, None)?;
@@ -177,7 +168,7 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let mut failures = to.encode_descriptor("call_failures", help, None, MetricType::Counter)?;
     for it in types {
         for (outcome, count) in [("not_done", it.not_done), ("unknown", it.unknown)] {
-            let labels = [("type", Text(&it.server)), ("outcome", Text(outcome))];
+            let labels = [("type", &*it.server_type), ("outcome", outcome)];
             failures
                 .encode_family(&labels)?
                 .encode_counter::<NoLabelSet, _, u64>(&count, None)?;
@@ -192,23 +183,10 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             .chain([f64::INFINITY]);
         let buckets = Vec::from_iter(bounds.zip(it.timed.iter().copied()));
         let (sum, count) = (it.timed_us as f64 / 1e6, it.timed.iter().sum());
-        let labels = [("type", Text(&it.server))];
+        let labels = [("type", &*it.server_type)];
         times
             .encode_family(&labels)?
             .encode_histogram::<NoLabelSet>(sum, count, &buckets, None)?;
     }
     Ok(())
-}
-
-/// A value of a label, which may have any character. The encoder escapes none.
-struct Text<'a>(&'a str);
-
-impl EncodeLabelValue for Text<'_> {
-    fn encode(&self, to: &mut LabelValueEncoder<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| match c {
-            '\n' => to.write_str("\\n"),
-            '"' | '\\' => write!(to, "\\{c}"),
-            c => to.write_char(c),
-        })
-    }
 }

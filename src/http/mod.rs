@@ -5,7 +5,7 @@
 //!   (host, origin,    ├─ cluster                 the vitals of all members, for the page
 //!    token, limits)   └─ metrics
 //! ```
-//! [`Http`] makes a `tower` service, which your web server mounts beside its own routes. It listens nowhere, starts no task, and installs
+//! [`Http`] makes a `tower` service, which your web server mounts beside its own routes. It listens nowhere, and installs
 //! nothing global. The guide has [the requests](statekeeper::guide::http), and [what to watch](statekeeper::guide::monitoring).
 //!
 //! ```no_run
@@ -13,7 +13,7 @@
 //! # use statekeeper::{BoxError, GenServer, Node};
 //!
 //! # async fn run<Session: GenServer>(node: Node) -> Result<(), BoxError> {
-//! let door = Http::new(&node, Token::load("http-token")?).expose::<Session>();
+//! let door = Http::new(&node, Token::read_or_create("http-token")?).expose::<Session>();
 //! let app = axum::Router::new().nest_service("/statekeeper", door.service());
 //! axum::serve(tokio::net::TcpListener::bind("127.0.0.1:8080").await?, app).await?;
 //! # Ok(())
@@ -31,6 +31,7 @@ mod health;
 pub mod json;
 mod loose;
 mod metrics;
+mod own_metrics;
 mod page;
 mod problem;
 mod servers;
@@ -46,6 +47,7 @@ use statekeeper::{BoxError, GenServer, Node};
 
 use self::exposed::Types;
 use self::guard::Guard;
+use self::own_metrics::{OwnMetrics, Source};
 
 #[doc(hidden)]
 pub use cluster::Switches;
@@ -62,7 +64,7 @@ pub struct Http {
     node: Node,
     token: Token,
     types: Types,
-    metrics: Vec<metrics::Source>,
+    metrics: Vec<Source>,
     takes_any_host: bool,
     rate_max: u32,
     switches: Option<Arc<dyn Switches>>,
@@ -99,7 +101,10 @@ impl Http {
     }
 
     /// Shows your own metrics at `/metrics`, before those of the node. The door calls `text` at each request, and each further function
-    /// that you give it. They return the text format of OpenMetrics, with or without its last line `# EOF`, from whichever crate you like.
+    /// that you give it. They return the text format of OpenMetrics or of Prometheus, from whichever crate you like.
+    ///
+    /// They may block. If one fails or panics, or they take more than five seconds, the answer has the gauge
+    /// `statekeeper_own_metrics_failed` in place of your metrics.
     ///
     /// ```
     /// # use statekeeper::http::Http;
@@ -149,7 +154,7 @@ impl Http {
         let types = self.types.names();
         let guarded = Router::new()
             .merge(page::routes())
-            .merge(metrics::routes(&self.node, self.metrics))
+            .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
             .merge(servers::routes(&self.node, self.types))
             .fallback(problem::no_route)

@@ -65,6 +65,10 @@ impl From<CallError> for Problem {
         };
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
+            // A server that has forgotten a refusal says only this.
+            CallError::Failed(ref reason) if reason == "refused" => {
+                "; its server has forgotten why; ask with a new Idempotency-Key"
+            }
             CallError::Crashed(_) | CallError::Failed(_) => {
                 "; the server goes on with its state from before the call; change the call, or its handler"
             }

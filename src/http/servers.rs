@@ -212,9 +212,8 @@ async fn count(
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
     let names = exposed.names(&s.node, &query.map_err(Problem::bad)?.prefix);
-    Ok(answer(
-        &s.in_turn(async { Ok(names.count().await?) }).await?,
-    ))
+    let count = s.in_turn(async { Ok(names.count().await?) }).await?;
+    Ok(answer(&json!({ "count": count })))
 }
 
 async fn places(

@@ -29,7 +29,7 @@ impl Token {
     ///
     /// # Errors
     /// See [`read`](Self::read), or the file cannot be made.
-    pub fn load(path: impl AsRef<Path>) -> Result<Self, TokenError> {
+    pub fn read_or_create(path: impl AsRef<Path>) -> Result<Self, TokenError> {
         let path = path.as_ref();
         if fs::symlink_metadata(path).is_err() {
             create(path).map_err(|error| TokenError {

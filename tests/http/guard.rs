@@ -51,7 +51,7 @@ fn only_the_questions_about_health_need_no_token() {
     );
     let in_query = without(&format!("POST /servers/account/a?token={TOKEN}"));
     assert_eq!(door.answer(&in_query.json(r#"{"Add": [1]}"#)).0, 401);
-    assert_eq!(door.ask("GET /counts/account").1, 0);
+    assert_eq!(door.ask("GET /counts/account").1["count"], 0);
 }
 
 #[test]
@@ -109,9 +109,9 @@ fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
     let file = dir.path().join("token");
     let refusal = || Token::read(&file).expect_err("it is refused").to_string();
     assert!(refusal().contains("does not exist"));
-    let token = Token::load(&file).expect("it is made");
+    let token = Token::read_or_create(&file).expect("it is made");
     assert_eq!(
-        Token::load(&file).expect("it is read").as_str(),
+        Token::read_or_create(&file).expect("it is read").as_str(),
         token.as_str()
     );
     assert!(!format!("{token:?}").contains(token.as_str()));

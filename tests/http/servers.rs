@@ -37,7 +37,7 @@ fn a_client_reads_calls_casts_and_deletes_with_the_names_of_the_rust_types() {
     assert_eq!(refused, (200, json!({"Err": "too little"})));
     assert_eq!(
         door.ask("GET /counts/account"),
-        (200, json!(0)),
+        (200, json!({"count": 0})),
         "neither creates it"
     );
 
@@ -60,7 +60,7 @@ fn a_client_reads_calls_casts_and_deletes_with_the_names_of_the_rust_types() {
         door.ask("DELETE /servers/account/ann%2F%C3%A4"),
         (404, "no_server", "not_done"),
     );
-    assert_eq!(node.vitals().calls[0].server, "account");
+    assert_eq!(node.vitals().calls[0].server_type, "account");
     let own = Request::new("GET /own")
         .without("authorization")
         .send(door.0);
@@ -160,7 +160,7 @@ fn lists_go_on_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
     assert_eq!(first, json!({"keys": ["x1", "x2"], "next": "x2"}));
     let second = get(c, "/servers/account?prefix=x&limit=1&after=x2");
     assert_eq!(second, json!({"keys": ["x3"], "next": null}));
-    assert_eq!(get(b, "/counts/account?prefix=x"), 3);
+    assert_eq!(get(b, "/counts/account?prefix=x")["count"], 3);
     assert_eq!(
         get(a, "/servers/account?here=true&after=x1")["keys"],
         json!(["x3"])

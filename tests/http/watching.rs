@@ -1,5 +1,8 @@
 //! Health, metrics, alarms, and the cluster at one glance.
 
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::{Mutex, mpsc};
+
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -34,7 +37,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
         encode(&mut text, &registry)?;
         Ok(text)
     };
-    let by_hand = || Ok("\nshop_open 1".to_owned());
+    let by_hand = || Ok("\n# by hand\n# TYPE shop_open untyped\nshop_open 1".to_owned());
     let (runtime, node, door) = solo(|it| it.metrics(of_registry).metrics(by_hand));
     own.inc();
     door.call("a", r#"{"Add": [1]}"#);
@@ -72,7 +75,35 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
     });
     let text = door.text("GET /metrics");
     assert_eq!(text.find("# EOF\n"), Some(text.len() - 6), "{text}");
-    assert!(!text.contains("\n\n"), "{text}");
+    for refused in ["\n\n", "by hand", "untyped"] {
+        assert!(!text.contains(refused), "{text}");
+    }
+}
+
+#[test]
+fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
+    let (calls, (open, gate)) = (AtomicU8::new(0), mpsc::channel::<()>());
+    let gate = Mutex::new(gate);
+    let unwell = move || match calls.fetch_add(1, Relaxed) {
+        0 => Err("no \"luck\"".into()),
+        1 => panic!("on purpose"),
+        _ => Ok(format!("{:?}", gate.lock().expect("one at a time").recv())),
+    };
+    let (_runtime, _node, door) = solo(|it| it.metrics(unwell));
+    // Dropped before the runtime, which waits for the function.
+    let _open = open;
+    for reason in [
+        r#"no \"luck\""#,
+        "a function has panicked",
+        "no answer within 5s",
+    ] {
+        let text = door.text("GET /metrics");
+        let failure = format!("statekeeper_own_metrics_failed{{reason=\"{reason}\"}} 1\n");
+        assert!(
+            text.contains(&failure) && text.contains("statekeeper_ready 1"),
+            "{text}"
+        );
+    }
 }
 
 #[test]

@@ -96,14 +96,14 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
     let load = Load::begin(node, victim)
         .await
         .map_err(|why| format!("no drill, no node was lost: {why}"))?;
-    let (killed, lost) = (Instant::now(), node.vitals().lost);
+    let (killed, lost) = (Instant::now(), node.vitals().nodes_lost);
     if let Err(why) = victim.kill(epoch).await {
         // Without a kill, the counts show nothing.
         let _ = load.end().await;
         return Err(format!("no drill, {name} was not killed: {why}"));
     }
     let mut healed = heal(node, epoch, killed).await;
-    if node.vitals().lost == lost {
+    if node.vitals().nodes_lost == lost {
         healed = Err(format!("{name} was not seen to end; see its log"));
     }
     let counts = load.end().await;

@@ -92,7 +92,9 @@ impl Door {
     ) -> Result<[String; 2]> {
         let token = match self.token {
             Some(token) => token,
-            None => Token::load(node.data().context("no data directory")?.join(TOKEN_FILE))?,
+            None => {
+                Token::read_or_create(node.data().context("no data directory")?.join(TOKEN_FILE))?
+            }
         };
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let site = format!(

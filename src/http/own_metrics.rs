@@ -1,0 +1,59 @@
+//! The metrics of the program that has mounted the door. Whatever its functions do, the node's own metrics and alarms stay visible.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use statekeeper::BoxError;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// How long the functions may take together. Prometheus waits twice as long.
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A function that writes metrics as text.
+pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
+
+/// The functions of the program. They run for one request at a time, so those that hang take one thread.
+pub(super) struct OwnMetrics(Option<Arc<Mutex<Vec<Source>>>>);
+
+impl OwnMetrics {
+    pub(super) fn new(sources: Vec<Source>) -> Self {
+        Self((!sources.is_empty()).then(|| Arc::new(Mutex::new(sources))))
+    }
+
+    /// The lines of all functions, or why there are none.
+    pub(super) async fn text(&self) -> Result<String, String> {
+        let Some(sources) = self.0.clone() else {
+            return Ok(String::new());
+        };
+        let written = timeout(TIME_MAX, async {
+            let sources = sources.lock_owned().await;
+            spawn_blocking(move || write(&sources).map_err(|error| error.to_string())).await
+        });
+        match written.await {
+            Ok(Ok(text)) => text,
+            Ok(Err(_)) => Err("a function has panicked".to_owned()),
+            Err(_) => Err(format!("no answer within {TIME_MAX:?}")),
+        }
+    }
+}
+
+fn write(sources: &[Source]) -> Result<String, BoxError> {
+    let mut all = String::new();
+    for source in sources {
+        for line in source()?.lines().filter(|line| is_kept(line)) {
+            all.extend([line, "\n"]);
+        }
+    }
+    Ok(all)
+}
+
+/// Prometheus refuses the whole text if it has an end before its end, or what only the older format allows.
+fn is_kept(line: &str) -> bool {
+    match Vec::from_iter(line.split_whitespace().take(4))[..] {
+        [] | ["#", "TYPE", _, "untyped"] => false,
+        ["#", "TYPE" | "HELP" | "UNIT", ..] => true,
+        [first, ..] => !first.starts_with('#'),
+    }
+}
