@@ -97,3 +97,57 @@ impl Node {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vitals::{AlarmKind, CallCounts};
+    use crate::wire::tests::recorded::check;
+
+    #[test]
+    fn vitals_are_asked_for_and_written_as_recorded() {
+        let calls = CallCounts {
+            server_type: "player".to_owned(),
+            calls: 17,
+            not_done: 18,
+            unknown: 19,
+            timed: vec![20, 21],
+            timed_us: 22,
+        };
+        let alarm = |kind: &AlarmKind| Alarm {
+            kind: *kind,
+            text: "a text".to_owned(),
+            since_ms: 23,
+        };
+        let vitals = Vitals {
+            is_ready: true,
+            epoch: 1,
+            members: 2,
+            backups: 3,
+            lease_ms: Some(4),
+            nodes_joined: 5,
+            nodes_lost: 6,
+            awake: 7,
+            at_rest: 8,
+            kept: 9,
+            copies_missing: 10,
+            waiting_calls: 11,
+            waiting_bytes: 12,
+            crashes: 13,
+            disk_behind_ms: Some(14),
+            disk_bytes: Some(15),
+            calls: vec![calls],
+            alarms: AlarmKind::ALL.iter().map(alarm).collect(),
+        };
+        let write = |vitals: &Vitals| {
+            let mut bytes = Vec::new();
+            encoding::append(vitals, &mut bytes)
+                .map(|()| bytes)
+                .unwrap()
+        };
+        // The name of the sample is the question, so that one is recorded, too.
+        check("vitals", &[(QUESTION, vitals)], write, |bytes| {
+            encoding::read(bytes).ok()
+        });
+    }
+}
