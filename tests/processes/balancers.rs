@@ -186,7 +186,7 @@ fn browse(kind: Kind, cluster: &Cluster) {
     curl.args(["--resolve", &format!("{site}:{}", balancer.addr.ip())]);
     curl.arg(format!("https://{site}/counts/player?token={TOKEN}"));
     let ended = run(curl, "");
-    assert_eq!(ended.stdout, "1\n", "{ended:?}");
+    assert_eq!(ended.stdout, "{\"count\":1}\n", "{ended:?}");
     wait_until("the request is logged", || {
         sandbox.log("balancer").contains("/counts/player")
     });
