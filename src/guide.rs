@@ -15,14 +15,15 @@
 //! 13. [Testing](testing): without a cluster, and with losses, splits and retries
 //! 14. [Web servers](web): health, status codes, live lists, a stop in time
 //! 15. [HTTP](http): servers as JSON, for programs in other languages
-//! 16. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
-//! 17. [Tracing](self::tracing): follow one request across the nodes
-//! 18. [Running](running): several machines
-//! 19. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 20. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
-//! 21. [Design](design): a system in nine steps
-//! 22. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
-//! 23. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 16. [Erlang](erlang): the node as an Erlang node, for `erl` and `iex`
+//! 17. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
+//! 18. [Tracing](self::tracing): follow one request across the nodes
+//! 19. [Running](running): several machines
+//! 20. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 21. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 22. [Design](design): a system in nine steps
+//! 23. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
+//! 24. [Actors of ractor](ractor) beside the servers, across the nodes
 //!
 //! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
 //! [speed], [how it is checked](checks), [the source](source).
@@ -61,6 +62,7 @@ pages! {
     testing,
     web,
     http,
+    erlang,
     monitoring,
     tracing,
     running,

@@ -72,7 +72,12 @@ mod crash_file;
 mod disk;
 pub mod door;
 mod encoding;
+#[cfg(feature = "erlang")]
+pub mod erlang;
 mod error;
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[doc(hidden)]
+pub mod foreign;
 mod gen_server;
 pub mod guardian;
 pub mod guide;

@@ -1003,6 +1003,12 @@ impl Node {
         self.life.stopped().await;
     }
 
+    /// Whether the cookie of the cluster has this secret.
+    #[cfg(feature = "erlang")]
+    pub(crate) fn has_secret(&self, secret: &[u8]) -> bool {
+        self.shared.net().is_some_and(|net| net.has_secret(secret))
+    }
+
     /// Lets nothing more reach the disk of the node.
     pub(crate) fn cut_power(&self) {
         self.shared.writer().into_iter().for_each(Writer::cut_power);

@@ -8,7 +8,7 @@ use syn::UseTree;
 use syn::visit::Visit;
 
 /// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 27] = [
+const LAYERS: [&str; 29] = [
     "panics",
     "sync",
     "log",
@@ -26,12 +26,14 @@ const LAYERS: [&str; 27] = [
     "transfer",
     "crash_file",
     "gen_server",
+    "foreign",
     "guardian",
     "wire",
     "net",
     "door",
     "actors",
     "node",
+    "erlang",
     "http",
     "testing",
     "guide",

@@ -16,6 +16,7 @@ mod circles;
 mod cluster;
 mod deploy;
 mod disks;
+mod erlang;
 mod hall;
 mod handlers;
 mod http;

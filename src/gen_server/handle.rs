@@ -283,6 +283,12 @@ impl<G: GenServer> Server<G> {
         Self { is_sure, ..self }
     }
 
+    /// Whether a call can be sent again safely.
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    pub(crate) fn has_id(&self) -> bool {
+        self.once.is_some()
+    }
+
     fn id(&self) -> Option<RequestId> {
         self.once.as_ref().map(|once| once.id)
     }

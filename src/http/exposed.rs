@@ -7,13 +7,11 @@ use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
 use serde::Serialize;
+use statekeeper::foreign;
 use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Whereis};
 
+use super::json;
 use super::problem::Problem;
-use super::{json, loose};
-
-/// How often a request with an id is sent again if its answer gets lost with a node.
-const RESENDS_MAX: usize = 2;
 
 type Reply<'a, T> = BoxFuture<'a, Result<T, Problem>>;
 
@@ -79,13 +77,6 @@ impl<G: GenServer> Typed<G> {
         }
         if self.is_sure { server.sure() } else { server }
     }
-
-    fn read(call: &mut Value) -> Result<G::Call, Problem> {
-        loose::read(call).map_err(|reason| {
-            let detail = format!("this is no call of '{}': {reason}", G::NAME);
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", detail)
-        })
-    }
 }
 
 impl<G: GenServer> Exposed for Typed<G> {
@@ -100,23 +91,15 @@ impl<G: GenServer> Exposed for Typed<G> {
         })
     }
 
-    fn call<'a>(&'a self, at: Address<'a>, mut call: Value) -> Reply<'a, Value> {
+    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> Reply<'a, Value> {
         Box::pin(async move {
-            let (server, mut resends) = (self.server(at), 0);
-            loop {
-                let typed = Self::read(&mut call)?;
-                match server.call::<Value>(|_| typed).await {
-                    Err(CallError::Lost) if at.id.is_some() && resends < RESENDS_MAX => {
-                        resends += 1
-                    }
-                    answer => return Ok(shown(&answer?).map_err(CallError::Answer)?),
-                }
-            }
+            let answer = foreign::call(&self.server(at), call).await?;
+            Ok(shown(&answer).map_err(CallError::Answer)?)
         })
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        Ok(self.server(at).cast(Self::read(&mut call)?)?)
+        Ok(self.server(at).cast(foreign::call_of::<G>(&mut call)?)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> Reply<'a, bool> {
@@ -149,9 +132,5 @@ impl<G: GenServer> Exposed for Typed<G> {
 
 /// A state or an answer in the form that `export` gives it.
 fn shown(value: &impl Serialize) -> Result<Value, String> {
-    let mut bytes = Vec::new();
-    let writer = rmp_serde::Serializer::new(&mut bytes);
-    let written = value.serialize(&mut writer.with_struct_map().with_human_readable());
-    written.map_err(|error| error.to_string())?;
-    json::of_packed(&bytes)
+    json::of_packed(&foreign::packed(value)?)
 }

@@ -1,7 +1,7 @@
 //! A node's door for HTTP: its servers as JSON, its health, its metrics, and a page that shows the cluster. It needs the feature `http`.
 //!
 //! ```text
-//!   request ─► guard ─┬─ servers ─ loose, json   read, call, cast, delete, list, follow
+//!   request ─► guard ─┬─ servers ─ exposed, json read, call, cast, delete, list, follow
 //!   (host, origin,    ├─ cluster                 the vitals of all members, for the page
 //!    token, limits)   └─ metrics
 //! ```
@@ -29,7 +29,6 @@ mod guard;
 mod health;
 #[doc(hidden)]
 pub mod json;
-mod loose;
 mod metrics;
 mod own_metrics;
 mod page;

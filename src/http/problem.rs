@@ -6,6 +6,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use statekeeper::foreign::{self, Unanswered};
 use statekeeper::{CallError, Outcome};
 
 /// The most characters of a detail, which may repeat what the client has sent.
@@ -46,23 +47,7 @@ impl Problem {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        let code = match error {
-            CallError::Alone
-            | CallError::Suspended(_)
-            | CallError::OtherCookie(_)
-            | CallError::PossibleLoss(_)
-            | CallError::Leaving => "not_serving",
-            CallError::Crashed(_) => "crashed",
-            CallError::Failed(_) => "failed",
-            CallError::Loop => "loop",
-            CallError::Unknown { .. } | CallError::Lost => "unknown_outcome",
-            CallError::Overloaded => "overloaded",
-            CallError::Full => "full",
-            CallError::Key(_) => "bad_request",
-            CallError::NotHosted => "not_hosted",
-            CallError::Codec(_) => "unreadable",
-            CallError::Answer(_) => "answer_lost",
-        };
+        let code = foreign::code(&error);
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
             // A server that has forgotten a refusal says only this.
@@ -78,6 +63,17 @@ impl From<CallError> for Problem {
         Self {
             outcome: error.outcome(),
             ..Self::new(status, code, format_args!("{error}{advice}"))
+        }
+    }
+}
+
+impl From<Unanswered> for Problem {
+    fn from(unanswered: Unanswered) -> Self {
+        match unanswered {
+            Unanswered::BadCall(detail) => {
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", detail)
+            }
+            Unanswered::Call(error) => error.into(),
         }
     }
 }
@@ -100,11 +96,7 @@ impl Problem {
             status: self.status.as_u16(),
             code: self.code,
             detail: &self.detail,
-            outcome: match self.outcome {
-                Outcome::NotDone => "not_done",
-                Outcome::Unknown => "unknown",
-                Outcome::Done => "done",
-            },
+            outcome: foreign::word(self.outcome),
         };
         serde_json::to_string(&details).expect("JSON has texts and numbers")
     }

@@ -1,14 +1,12 @@
 //! Accepts links: the listener, and the acceptor's side of each handshake.
 
-use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::arbiter;
@@ -20,11 +18,11 @@ use super::hub::{Hub, Registered};
 use super::life::Pending;
 use super::names::loopback;
 use super::refusal::{Ended, Refusal};
+use super::unproven::{Place, Unproven};
 use super::{ask, detour, noise, obituary};
 use crate::error::StartError;
 use crate::log;
 use crate::log::throttle::Throttle;
-use crate::sync::lock;
 
 /// The most connections whose peers have not proven the cookie yet.
 const UNPROVEN_MAX: usize = 512;
@@ -85,51 +83,9 @@ async fn bind_soon(addr: SocketAddr) -> io::Result<TcpListener> {
     }
 }
 
-/// The connections whose peers have not proven the cookie yet, the oldest first.
-///
-/// If there are too many, the oldest one from the address with the most connections has to go, or the oldest of all if
-/// no address has many. An honest handshake takes milliseconds, so silent clients push out each other, and nobody else.
-#[derive(Default)]
-struct Unproven {
-    next: u64,
-    /// None until the task is spawned.
-    tasks: BTreeMap<u64, (IpAddr, Option<AbortHandle>)>,
-}
-
-impl Unproven {
-    fn add(&mut self, addr: IpAddr) -> u64 {
-        self.next += 1;
-        self.tasks.insert(self.next, (addr, None));
-        self.next
-    }
-
-    fn attach(&mut self, number: u64, task: AbortHandle) {
-        if let Some((_, place)) = self.tasks.get_mut(&number) {
-            *place = Some(task);
-        }
-    }
-
-    /// Removes one connection if there are too many, and returns its task.
-    fn make_room(&mut self) -> Option<AbortHandle> {
-        if self.tasks.len() < UNPROVEN_MAX {
-            return None;
-        }
-        let mut crowds = HashMap::<IpAddr, usize>::new();
-        for (addr, _) in self.tasks.values() {
-            *crowds.entry(*addr).or_default() += 1;
-        }
-        let crowd = crowds.into_iter().max_by_key(|(_, count)| *count);
-        let crowd = crowd.filter(|(_, count)| *count >= UNPROVEN_MAX / 8);
-        let may_go = |addr| crowd.is_none_or(|(crowd, _)| crowd == addr);
-        let mut oldest_first = self.tasks.iter();
-        let (&number, _) = oldest_first.find(|(_, (addr, _))| may_go(*addr))?;
-        self.tasks.remove(&number)?.1
-    }
-}
-
 /// Accepts connections until its task is aborted.
 pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
-    let unproven = Arc::new(Mutex::new(Unproven::default()));
+    let unproven = Unproven::new(UNPROVEN_MAX);
     let failures = Throttle::default();
     loop {
         let (stream, addr) = match listener.accept().await {
@@ -143,13 +99,8 @@ pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
             }
         };
         count(&hub.tally.accepted);
-        let (number, crowded_out) = {
-            let mut waiting = lock(&unproven);
-            let crowded_out = waiting.make_room();
-            (waiting.add(addr.ip()), crowded_out)
-        };
-        if let Some(oldest) = crowded_out {
-            oldest.abort();
+        let handshake = |place| handshake_within_time(Arc::clone(&hub), stream, addr, place);
+        if unproven.spawn(addr.ip(), handshake) {
             count(&hub.tally.crowded);
             if let Some(suppressed) = hub.strangers.pass() {
                 log::warn!(
@@ -159,26 +110,6 @@ pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
                 );
             }
         }
-        let place = Place {
-            number,
-            unproven: Arc::clone(&unproven),
-        };
-        // We must not hold the lock here: a runtime that shuts down drops the task at once, and dropping its `Place`
-        // takes the lock.
-        let task = tokio::spawn(handshake_within_time(Arc::clone(&hub), stream, addr, place));
-        lock(&unproven).attach(number, task.abort_handle());
-    }
-}
-
-/// A connection's entry in [`Unproven`]. Dropping it removes the entry.
-struct Place {
-    number: u64,
-    unproven: Arc<Mutex<Unproven>>,
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        lock(&self.unproven).tasks.remove(&self.number);
     }
 }
 
@@ -316,40 +247,5 @@ mod tests {
         let (bound, ()) = tokio::join!(bind_soon(addr), ends);
         assert_eq!(bound.unwrap().local_addr().unwrap(), addr);
         assert!(bind_soon("192.0.2.1:1".parse().unwrap()).await.is_err());
-    }
-
-    #[tokio::test]
-    async fn of_too_many_strangers_the_oldest_of_a_crowd_goes_else_the_oldest_of_all() {
-        let mut unproven = Unproven::default();
-        let enter = |unproven: &mut Unproven, addr| {
-            let gone = unproven.make_room();
-            let number = unproven.add(addr);
-            let task = tokio::spawn(std::future::pending::<()>());
-            unproven.attach(number, task.abort_handle());
-            (number, gone.is_some())
-        };
-        let (flood, honest) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        let (first, _) = enter(&mut unproven, honest);
-        for number in 1..2_000 {
-            let (_, gone) = enter(&mut unproven, flood);
-            assert_eq!(gone, number >= UNPROVEN_MAX);
-        }
-        assert_eq!(unproven.tasks.len(), UNPROVEN_MAX);
-        assert!(
-            unproven.tasks.remove(&first).is_some(),
-            "it was never in the way"
-        );
-
-        let mut unproven = Unproven::default();
-        let each = |n: u32| IpAddr::from((0x7f00_0000 + n).to_be_bytes());
-        for n in 0..UNPROVEN_MAX as u32 - 1 {
-            enter(&mut unproven, each(n));
-        }
-        let two = [(); 2].map(|()| enter(&mut unproven, honest).0);
-        enter(&mut unproven, each(2_000));
-        assert!(
-            two.iter()
-                .all(|number| unproven.tasks.remove(number).is_some())
-        );
     }
 }

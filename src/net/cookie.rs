@@ -159,6 +159,12 @@ impl Cookie {
             .map_err(|flaw| failed(path, flaw.remedy(path)))
     }
 
+    /// Whether this is one of the secrets. Only for what an operator has written: the time that it takes tells of them.
+    #[cfg(feature = "erlang")]
+    pub(super) fn has(&self, secret: &[u8]) -> bool {
+        self.0.iter().any(|own| own == secret)
+    }
+
     /// The cookie for the connection with that binding.
     pub(super) fn on(&self, binding: Binding) -> BoundCookie<'_> {
         BoundCookie {

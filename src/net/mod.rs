@@ -64,6 +64,7 @@ mod seen;
 #[cfg(feature = "ractor_cluster")]
 mod stream;
 mod tell_time;
+pub(crate) mod unproven;
 mod vigil;
 
 use std::fmt;
@@ -223,6 +224,12 @@ impl Net {
     /// The message that this node's guardian sends to the members when this process has ended.
     pub(crate) fn obituary(&self, me: &NodeId) -> Option<Vec<u8>> {
         obituary::write(&self.hub.config.cookie, me).ok()
+    }
+
+    /// Whether the cookie has this secret.
+    #[cfg(feature = "erlang")]
+    pub(crate) fn has_secret(&self, secret: &[u8]) -> bool {
+        self.hub.config.cookie.has(secret)
     }
 
     /// Notes that the peer that names `named` is also meant by `addr`. So it is looked for where it was seen.

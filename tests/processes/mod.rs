@@ -13,6 +13,7 @@ mod deadly_calls;
 mod disks;
 mod drills;
 mod elsewhere;
+mod erlang;
 mod exports;
 mod failover;
 mod files;

@@ -12,6 +12,7 @@ use statekeeper::config::Millis;
 use statekeeper::config::{Config, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use statekeeper::{Node, NodeBuilder};
 
+use crate::erlang;
 use crate::itself;
 use crate::pasted::{self, is_blank};
 use crate::usage::{USAGES, notes, short_program, usage};
@@ -289,6 +290,9 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     pub(crate) http: Options,
+
+    #[command(flatten)]
+    pub(crate) erlang: erlang::Options,
 }
 
 /// What the program does without starting a node.
@@ -463,6 +467,9 @@ impl Args {
         if let Some(file) = &self.cookie_file {
             option("--cookie-file", file.clone().into());
         }
+        if let Some(file) = &self.erlang.cookie_file {
+            option("--erlang-cookie-file", file.clone().into());
+        }
         if let Some(dir) = &self.data {
             option("--data", dir.clone().into());
         }
@@ -499,6 +506,7 @@ impl Args {
             // The first node has the door, whatever the environment says.
             ("--no-http", true),
             ("--log-format=json", self.log_format == LogFormat::Json),
+            ("--erlang", self.erlang.is_on),
             ("--keep", self.keep),
             ("--sure", self.sure),
         ] {

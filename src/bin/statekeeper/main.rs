@@ -6,6 +6,7 @@
 //!                 ├─ limits     whether the system lets a node have what it needs
 //!                 ├─ cluster    --cluster: more nodes, as child processes
 //!                 ├─ web ─ http  the door for HTTP; `http` is the library's module
+//!                 ├─ erlang     the door for Erlang, and its module `interface`
 //!                 ├─ service    what systemd is told
 //!                 ├─ signals ─ job   the end, and what the shell that started the program wants
 //!                 └─ shell ─┬─ editor      a terminal
@@ -25,6 +26,7 @@ mod command;
 mod complete;
 mod drill;
 mod editor;
+mod erlang;
 mod execute;
 #[path = "../../http/mod.rs"]
 #[allow(
@@ -212,7 +214,7 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
 /// One node's life: start, shell, leave. Returns whether all went well.
 async fn run(args: &Args, log: &Log) -> Result<bool> {
     let mut signals = Signals::new().context("cannot heed signals")?;
-    let (node, children) = tokio::select! {
+    let (node, children, _erlang) = tokio::select! {
         started = Box::pin(start(args, log)) => started?,
         // The select has dropped `start` by now, and with it killed the children.
         signal = signals.any() => std::process::exit(signal.code()),
@@ -272,8 +274,12 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
 }
 
 /// Starts the node, and with `--cluster` also the other nodes.
-async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
+async fn start(
+    args: &Args,
+    log: &Log,
+) -> Result<(Node, Option<Children>, Option<statekeeper::erlang::Door>)> {
     let name = args.name.clone().unwrap_or_else(|| cluster::name(1));
+    args.erlang.check()?;
     let door = Door::listen(&args.http, args.cluster.is_some()).await?;
     let builder = args.builder(&name);
     let builder = match (args.no_players, args.share_actors) {
@@ -307,6 +313,10 @@ async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
     if std::env::var_os("STATEKEEPER_BREAKS_DOWN").is_some() {
         node.break_down();
     }
+    let erlang = match erlang::open(&args.erlang, &node).await {
+        Ok(door) => door,
+        Err(error) => return Err(give_up(&node, error).await),
+    };
     let children = match args.cluster {
         Some(count) => Some(Children::start(count, &node, args, log).await?),
         None => None,
@@ -316,12 +326,19 @@ async fn start(args: &Args, log: &Log) -> Result<(Node, Option<Children>)> {
         Ok(lines) => lines.iter().flatten().for_each(|line| log.line(line)),
         Err(error) => {
             drop(children);
-            // The error of the door is the one to tell.
-            let _ = node.leave().await;
-            return Err(error);
+            return Err(give_up(&node, error).await);
         }
     }
-    Ok((node, children))
+    if erlang.is_some() && !args.tied {
+        log.line(&erlang::way_in(&args.erlang, node.name()));
+    }
+    Ok((node, children, erlang))
+}
+
+/// Leaves, since a door has not opened. The error of the door is the one to tell.
+async fn give_up(node: &Node, error: anyhow::Error) -> anyhow::Error {
+    let _ = node.leave().await;
+    error
 }
 
 /// Waits a moment for the cluster that the node looks for, so that the first command finds it. If that takes longer, tells the person

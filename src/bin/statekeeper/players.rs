@@ -10,7 +10,8 @@ use futures_util::TryStreamExt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, LocalServer, Node, ReplyTo, Server, Whereis,
+    Answer, BoxError, CallError, CallId, Context, GenServer, LocalServer, Node, ReplyTo, Server,
+    Whereis,
 };
 use tokio::sync::Mutex;
 
@@ -132,6 +133,18 @@ impl GenServer for Player {
     }
 }
 
+/// How the report of a crash over an amount begins.
+const BAD_AMOUNT: &str = "bad argument in an arithmetic expression: ";
+
+/// The points that a player had when it crashed over an amount. None if the error is another one.
+pub(crate) fn points_at_bad_amount(error: &CallError) -> Option<i64> {
+    let CallError::Crashed(crash) = error else {
+        return None;
+    };
+    let (points, _) = crash.reason.strip_prefix(BAD_AMOUNT)?.split_once(' ')?;
+    points.parse().ok()
+}
+
 /// Adds the amount, or refuses it with the state unchanged.
 ///
 /// # Panics
@@ -145,7 +158,7 @@ fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
                 return Err(Refused::OutOfRange);
             }
             // `kind` may get further variants. Any text that is no integer is a bad argument.
-            _ => panic!("bad argument in an arithmetic expression: {points} + {amount}"),
+            _ => panic!("{BAD_AMOUNT}{points} + {amount}"),
         },
     };
     state.points = points
@@ -167,9 +180,11 @@ pub(crate) fn is_sure() -> bool {
     IS_SURE.load(Relaxed)
 }
 
-/// The handle for a change of a player.
-fn to_change(node: &Node, player: &str, id: Option<u128>) -> Server<Player> {
-    let mut player = node.server::<Player>(player);
+/// Makes the handle of a player fit for a change: it gets the id, and is sure if changes must be.
+pub(crate) fn for_changes(
+    mut player: Server<Player>,
+    id: Option<impl Into<CallId>>,
+) -> Server<Player> {
     if let Some(id) = id {
         player = player.with_id(id);
     }
@@ -187,7 +202,7 @@ pub(crate) async fn reward_player(
     amount: &str,
     id: Option<u128>,
 ) -> Result<Result<i64, Refused>, CallError> {
-    let player = to_change(node, player, id);
+    let player = for_changes(node.server(player), id);
     player.call(|to| Call::Reward(amount.to_owned(), to)).await
 }
 
@@ -247,7 +262,7 @@ pub(crate) async fn whereis(node: &Node, player: &str) -> Result<Option<Whereis>
 
 /// Deletes a player, wherever it is; false if there is no such player. A retry with the same id deletes no player that came later.
 pub(crate) async fn delete(node: &Node, player: &str, id: Option<u128>) -> Result<bool, CallError> {
-    to_change(node, player, id).delete().await
+    for_changes(node.server(player), id).delete().await
 }
 
 /// Kills a player's actor if it lives on this node, to watch the restart; false if it does not.

@@ -1,10 +1,13 @@
-//! Reads a call from a value that a client in another language has written. The client leaves out the [`ReplyTo`](statekeeper::ReplyTo).
+//! Reads a call from a value that a client in another language has written. The client leaves out the [`ReplyTo`](crate::ReplyTo).
 //!
 //! ```text
 //!   Reward(i64, ReplyTo<_>)         {"Reward": [5]}, or {"Reward": 5}
 //!   Points(ReplyTo<_>)              "Points", or {"Points": []}
 //!   Set { text: String, to: … }     {"Set": {"text": "hi"}}
 //! ```
+//! A variant may also be a list that begins with its name, as the tuples of Erlang do: `["reward", 5]`, `["set", {"text": "hi"}]`. A name
+//! may differ from that in Rust in its case and its underscores.
+//!
 //! A `ReplyTo` asks a reader to ignore whatever comes. So in a tuple that is too short, such a question takes no item. A missing field is
 //! noticed by the type and not by the reader. So [`read`] tries once more, with a null under that name.
 
@@ -12,6 +15,7 @@ use std::fmt::Display;
 use std::slice;
 
 use rmpv::Value;
+use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
     VariantAccess, Visitor,
@@ -22,7 +26,7 @@ use serde::forward_to_deserialize_any;
 const MAPS_MAX: usize = 8;
 
 /// Reads a call. `value` is as before afterwards.
-pub(super) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
     let error = match T::deserialize(Loose(value)) {
         Ok(call) => return Ok(call),
         Err(error) => error,
@@ -48,20 +52,26 @@ pub(super) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> 
     Err(reason.to_string())
 }
 
-/// The map of that number among those that are within maps only, level by level.
-fn nth_map(value: &mut Value, number: usize) -> Option<&mut Vec<(Value, Value)>> {
+/// The map of that number, level by level.
+fn nth_map(value: &mut Value, mut number: usize) -> Option<&mut Vec<(Value, Value)>> {
     let mut next = std::collections::VecDeque::from([value]);
-    for passed in 0.. {
-        let Value::Map(map) = next.pop_front()? else {
-            break;
-        };
-        if passed == number {
-            return Some(map);
+    let may_have_maps = |value: &&mut Value| value.is_map() || value.is_array();
+    loop {
+        match next.pop_front()? {
+            Value::Map(map) => {
+                if number == 0 {
+                    return Some(map);
+                }
+                number -= 1;
+                let inner = map.iter_mut().map(|(_, value)| value);
+                next.extend(inner.filter(may_have_maps).take(MAPS_MAX));
+            }
+            Value::Array(items) => {
+                next.extend(items.iter_mut().filter(may_have_maps).take(MAPS_MAX))
+            }
+            _ => {}
         }
-        let inner = map.iter_mut().map(|(_, value)| value);
-        next.extend(inner.filter(|value| value.is_map()).take(MAPS_MAX));
     }
-    None
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -160,19 +170,21 @@ impl<'de> Deserializer<'de> for Loose<'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
-        names: &[&str],
+        names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        match self.0 {
-            Value::String(_) => visitor.visit_enum(Variant(self, None)),
-            Value::Map(pairs) if pairs.len() == 1 => {
-                visitor.visit_enum(Variant(Loose(&pairs[0].0), Some(Loose(&pairs[0].1))))
-            }
-            _ => Err(Error::Other(format!(
-                "expected \"NAME\" or {{\"NAME\": …}}, with one of these names: {}",
-                names.join(", ")
-            ))),
-        }
+        let (name, content) = match self.0 {
+            Value::Map(pairs) if pairs.len() == 1 => (&pairs[0].0, Content::Value(&pairs[0].1)),
+            Value::Array(items) if !items.is_empty() => (&items[0], Content::Items(&items[1..])),
+            name => (name, Content::Items(&[])),
+        };
+        let Some(name) = name.as_str() else {
+            let names = names.join(", ");
+            return Err(Error::Other(format!(
+                "expected one of these names, alone or with its values: {names}"
+            )));
+        };
+        visitor.visit_enum(Variant(as_in_rust(name, names), content))
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -289,51 +301,81 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
     }
 }
 
-/// The name of a variant, and its content if the client has given one.
-struct Variant<'a>(Loose<'a>, Option<Loose<'a>>);
-
-impl<'de> EnumAccess<'de> for Variant<'de> {
-    type Error = Error;
-    type Variant = Self;
-
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Error> {
-        Ok((seed.deserialize(self.0)?, self))
+/// The only one of the names that differs from this one in no more than case and underscores. Otherwise this one.
+fn as_in_rust<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
+    let letters = |name: &'a str| {
+        name.chars()
+            .filter(|c| *c != '_')
+            .flat_map(char::to_lowercase)
+    };
+    let mut alike = names.iter().filter(|it| letters(it).eq(letters(name)));
+    match (alike.next(), alike.next()) {
+        (Some(only), None) => only,
+        _ => name,
     }
 }
 
-impl<'de> VariantAccess<'de> for Variant<'de> {
+/// The name of a variant, and its content.
+struct Variant<'a>(&'a str, Content<'a>);
+
+enum Content<'a> {
+    /// The value under the name.
+    Value(&'a Value),
+    /// What follows the name in a list. Nothing follows a name that stands alone.
+    Items(&'a [Value]),
+}
+
+impl<'de> EnumAccess<'de> for Variant<'de> {
+    type Error = Error;
+    type Variant = Content<'de>;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(
+        self,
+        seed: V,
+    ) -> Result<(V::Value, Content<'de>), Error> {
+        Ok((
+            seed.deserialize(BorrowedStrDeserializer::new(self.0))?,
+            self.1,
+        ))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Content<'de> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
-        match self.1.map(|content| content.0) {
-            None | Some(Value::Nil) => Ok(()),
-            Some(Value::Array(items)) if items.is_empty() => Ok(()),
-            Some(_) => Err(too_many()),
+        match self {
+            Self::Items([]) | Self::Value(Value::Nil) => Ok(()),
+            Self::Value(Value::Array(items)) if items.is_empty() => Ok(()),
+            _ => Err(too_many()),
         }
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
-        seed.deserialize(self.1.unwrap_or(Loose(&Value::Nil)))
-    }
-
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        match self.1 {
-            Some(content) => content.deserialize_tuple(len, visitor),
-            None => Items::read(&[], len, visitor),
+        match self {
+            Self::Value(only) | Self::Items([only]) => seed.deserialize(Loose(only)),
+            Self::Items([]) => seed.deserialize(Loose(&Value::Nil)),
+            Self::Items(_) => Err(too_many()),
         }
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, _: &[&str], visitor: V) -> Result<V::Value, Error> {
-        match self.1 {
-            Some(content) => content.deserialize_any(visitor),
-            // The next try cannot add a field to a name.
-            None => visitor
-                .visit_map(Pairs([].iter(), &Value::Nil))
-                .map_err(|error| {
-                    Error::Other(format!(
-                        "{error}; give {{\"NAME\": {{…}}}}, also without fields"
-                    ))
-                }),
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        match self {
+            Self::Value(content) => Loose(content).deserialize_tuple(len, visitor),
+            Self::Items(items) => Items::read(items, len, visitor),
+        }
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self {
+            Self::Value(content) | Self::Items([content @ Value::Map(_)]) => {
+                Loose(content).deserialize_any(visitor)
+            }
+            Self::Items(items) => Items::read(items, fields.len(), visitor),
         }
     }
 }
@@ -342,8 +384,8 @@ impl<'de> VariantAccess<'de> for Variant<'de> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use crate::ReplyTo;
     use serde::Deserialize;
-    use statekeeper::ReplyTo;
 
     use super::*;
 
@@ -395,6 +437,21 @@ mod tests {
             (r#"{"Points":[]}"#, "Points(ReplyTo)"),
             (r#"{"Ping":[]}"#, "Ping"),
             (r#"{"Get":{}}"#, "Get { to: ReplyTo }"),
+            (r#""Get""#, "Get { to: ReplyTo }"),
+            (r#"["reward",5]"#, "Reward(5, ReplyTo)"),
+            (r#"["ping"]"#, "Ping"),
+            (
+                r#"["set","a",7]"#,
+                r#"Set { to: ReplyTo, text: "a", ttl: Some(7) }"#,
+            ),
+            (
+                r#"["set",{"text":"a"}]"#,
+                r#"Set { to: ReplyTo, text: "a", ttl: None }"#,
+            ),
+            (
+                r#"["admin",{"op":"Ban","who":"a"}]"#,
+                r#"Admin(Ban { who: "a", to: ReplyTo })"#,
+            ),
             (
                 r#"{"Set":{"text":"a"}}"#,
                 r#"Set { to: ReplyTo, text: "a", ttl: None }"#,
@@ -413,6 +470,14 @@ mod tests {
     }
 
     #[test]
+    fn a_name_in_another_case_counts_only_if_one_variant_has_it() {
+        let names = ["AddItem", "Set", "SET"];
+        assert_eq!(as_in_rust("add_item", &names), "AddItem");
+        assert_eq!(as_in_rust("SET", &names), "SET");
+        assert_eq!(as_in_rust("set", &names), "set");
+    }
+
+    #[test]
     fn what_is_no_call_is_told_why() {
         for (text, wanted) in [
             (r#"{"Reward":[]}"#, "too few"),
@@ -422,14 +487,17 @@ mod tests {
             (r#"{"Reward":["five"]}"#, "expected i64"),
             (r#"{"Reward":[1.5]}"#, "expected i64"),
             (
-                r#"{"reward":[5]}"#,
-                "unknown variant `reward`, expected one of `Reward`",
+                r#"{"award":[5]}"#,
+                "unknown variant `award`, expected one of `Reward`",
             ),
             (r#"{"Set":{}}"#, "missing field `text`"),
             (r#"{"Set":{"text":5}}"#, "expected a string"),
-            (r#""Get""#, "also without fields"),
+            (r#""Set""#, "too few"),
+            (r#"["ping",1]"#, "too many"),
+            (r#"["points",1,2]"#, "too many"),
+            (r#"["reward",5,6]"#, "too many"),
             (r#"{"Scores":[{"7":[1]},1]}"#, "too few"),
-            ("[]", "one of these names: Reward"),
+            ("[]", "with its values: Reward"),
         ] {
             assert!(call(text).contains(wanted), "{text}: {}", call(text));
         }

@@ -1,0 +1,108 @@
+//! The cookie that Erlang nodes must know. We read its file for each of them: the first `erl` of a user makes it, perhaps after our start.
+
+use std::env;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use crate::net::rights::is_mounted_secret;
+use crate::node::Node;
+
+const FILE: &str = ".erlang.cookie";
+/// A cookie is an atom.
+const CHARS_MAX: usize = 255;
+
+/// Where the cookie is.
+#[derive(Clone, Debug)]
+pub(super) enum CookieFile {
+    Named(PathBuf),
+    /// Where Erlang looks by itself.
+    Usual,
+}
+
+/// The secret itself.
+pub(super) struct Cookie(pub(super) Vec<u8>);
+
+impl CookieFile {
+    /// Reads the cookie, which must not be that of the node's cluster. None if Erlang has not made its usual file yet.
+    ///
+    /// # Errors
+    /// What is wrong, and what to do.
+    pub(super) fn read(&self, node: &Node) -> Result<Option<Cookie>, String> {
+        let path = match self {
+            Self::Named(path) => path.clone(),
+            Self::Usual => match usual_paths()?.into_iter().find(|it| it.exists()) {
+                Some(path) => path,
+                None => return Ok(None),
+            },
+        };
+        let cookie = read(&path).and_then(|cookie| match node.has_secret(cookie.0.trim_ascii()) {
+            // A shell sends its proof to whoever poses as a node, and MD5 is quick to try.
+            true => Err("it has the cookie of the statekeeper cluster, which Erlang's handshake would expose to guesses; give Erlang one of its own".to_owned()),
+            false => Ok(Some(cookie)),
+        });
+        cookie.map_err(|reason| format!("Erlang's cookie file {}: {reason}", path.display()))
+    }
+}
+
+fn usual_paths() -> Result<[PathBuf; 2], String> {
+    let home = env::home_dir().filter(|home| home.is_absolute());
+    let home = home.ok_or("there is no home directory for Erlang's cookie; name a file for it")?;
+    let config = env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty());
+    let config = config.map_or_else(|| home.join(".config"), PathBuf::from);
+    Ok([home.join(FILE), config.join("erlang").join(FILE)])
+}
+
+fn read(path: &Path) -> Result<Cookie, String> {
+    let unreadable = |error: io::Error| {
+        format!("cannot be read: {error}; name the file that your Erlang nodes have")
+    };
+    // We look before we open: a pipe would keep us waiting for a writer.
+    let meta = fs::metadata(path).map_err(unreadable)?;
+    if !meta.is_file() {
+        return Err("is not a file; name one".to_owned());
+    }
+    if meta.mode() & 0o077 != 0 && !is_mounted_secret(path) {
+        return Err("others have rights on it; take them away with chmod 400".to_owned());
+    }
+    let mut bytes = Vec::new();
+    let mut start = File::open(path)
+        .map_err(unreadable)?
+        .take(4 * CHARS_MAX as u64);
+    start.read_to_end(&mut bytes).map_err(unreadable)?;
+    let wrong = || format!("must have one line of 1 to {CHARS_MAX} characters of ASCII");
+    secret_in(&bytes)
+        .map(|it| Cookie(it.to_vec()))
+        .ok_or_else(wrong)
+}
+
+/// The secret as Erlang reads it: spaces in its line belong to it.
+fn secret_in(file: &[u8]) -> Option<&[u8]> {
+    let length = file
+        .iter()
+        .take_while(|it| matches!(it, b' '..=b'~'))
+        .count();
+    let (secret, rest) = file.split_at(length);
+    let is_whole = rest.iter().all(|byte| b"\r\n ".contains(byte));
+    (is_whole && (1..=CHARS_MAX).contains(&length)).then_some(secret)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_secret_is_the_only_line_of_the_file() {
+        assert_eq!(secret_in(b"A b \r\n\n"), Some(&b"A b "[..]));
+        for file in [
+            &b""[..],
+            b"\n",
+            b"a\nb\n",
+            "\u{feff}a".as_bytes(),
+            &[b'a'; 256],
+        ] {
+            assert_eq!(secret_in(file), None);
+        }
+    }
+}

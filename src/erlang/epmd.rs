@@ -1,0 +1,128 @@
+//! Tells epmd, the name server of Erlang, where the door listens. A name is registered for as long as its connection lasts.
+//!
+//! We do not start epmd: the first `erl` of a machine does. So we look for it again and again while we are not registered.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::handshake::{send, sized};
+use crate::log::{debug, info, warn};
+use crate::protocol::types::NodeName;
+
+/// Where epmd listens, unless `ERL_EPMD_PORT` says otherwise.
+const PORT: u16 = 4369;
+/// How often we look for epmd. An `erl` that has started it needs longer than this until it connects.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long we wait after something has answered, and has not taken the name. epmd writes a line into its log each time.
+const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+/// How long epmd may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// The port of epmd, as the environment has it.
+pub(super) fn usual_port() -> Result<u16, String> {
+    let Some(text) = std::env::var_os("ERL_EPMD_PORT").filter(|text| !text.is_empty()) else {
+        return Ok(PORT);
+    };
+    let port = text.to_str().and_then(|text| text.parse().ok());
+    port.ok_or_else(|| {
+        format!("ERL_EPMD_PORT is {text:?}; set it to the port of epmd, or unset it")
+    })
+}
+
+/// The name of one door at epmd.
+pub(super) struct Registration {
+    node: NodeName,
+    epmd_port: u16,
+    door_port: u16,
+    state: State,
+}
+
+enum State {
+    NoEpmd,
+    Refused,
+    Registered(TcpStream),
+}
+
+impl Registration {
+    /// Makes the first try.
+    pub(super) async fn begin(node: NodeName, epmd_port: u16, door_port: u16) -> Self {
+        let mut this = Self {
+            node,
+            epmd_port,
+            door_port,
+            state: State::NoEpmd,
+        };
+        this.try_once().await;
+        this
+    }
+
+    /// Keeps the name registered. It never returns.
+    pub(super) async fn keep(mut self) {
+        loop {
+            if let State::Registered(stream) = &mut self.state {
+                // epmd sends nothing more, so this waits for its end.
+                let _ = stream.read_u8().await;
+                debug!(node = %self.node, "epmd has ended");
+                self.state = State::NoEpmd;
+            }
+            let was_refused = matches!(self.state, State::Refused);
+            sleep(if was_refused {
+                REFUSED_PAUSE
+            } else {
+                LOOK_EVERY
+            })
+            .await;
+            self.try_once().await;
+        }
+    }
+
+    async fn try_once(&mut self) {
+        let addr = (Ipv4Addr::LOCALHOST, self.epmd_port);
+        let Ok(Ok(mut stream)) = timeout(ANSWER_MAX, TcpStream::connect(addr)).await else {
+            self.state = State::NoEpmd;
+            return;
+        };
+        let (node, port) = (&self.node, self.epmd_port);
+        let reason = match timeout(ANSWER_MAX, self.register(&mut stream)).await {
+            Ok(Ok(true)) => {
+                info!(%node, "epmd knows this node: Erlang nodes of this machine can connect");
+                self.state = State::Registered(stream);
+                return;
+            }
+            Ok(Ok(false)) => {
+                "another node of this machine has this name at epmd; stop that one, or rename this one"
+            }
+            Ok(Err(_)) | Err(_) => {
+                "what listens on the port of epmd does not answer as epmd does; free the port, or set ERL_EPMD_PORT"
+            }
+        };
+        if !matches!(self.state, State::Refused) {
+            warn!(%node, port, "Erlang nodes cannot find this node, which goes on trying: {reason}");
+        }
+        self.state = State::Refused;
+    }
+
+    /// Returns whether epmd has taken the name.
+    async fn register(&self, stream: &mut TcpStream) -> io::Result<bool> {
+        // A hidden node on TCP that speaks version 6, no more and no less.
+        const KIND: [u8; 6] = [b'H', 0, 0, 6, 0, 6];
+        let (port, name) = (
+            self.door_port.to_be_bytes(),
+            sized(self.node.short().as_bytes()),
+        );
+        send(stream, &[b"x", &port, &KIND, &name, &sized(&[])]).await?;
+        // The answer ends with a creation, of two or four bytes. We have our own.
+        let (width, is_taken) = match stream.read_u16().await?.to_be_bytes() {
+            [b'v', result] => (4, result == 0),
+            [b'y', result] => (2, result == 0),
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        };
+        stream.read_exact(&mut [0; 4][..width]).await?;
+        Ok(is_taken)
+    }
+}

@@ -1,0 +1,94 @@
+//! How a call from Erlang ends if it has no answer.
+
+use std::fmt::{self, Display};
+
+use super::term::Term;
+use crate::error::{CallError, Outcome};
+use crate::foreign::{self, Unanswered};
+
+/// The most characters of a text, which may repeat what the caller has sent.
+const TEXT_MAX: usize = 2_000;
+
+/// Why a call from Erlang has no answer. The caller exits, as if it had called a process that crashed.
+///
+/// The operator `?` makes one of a [`CallError`]. The guide has [the reasons](crate::guide::erlang#errors) that the caller sees.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Exception(pub(super) Cause);
+
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Cause {
+    Exit(Term),
+    /// The outcome is unknown.
+    Timeout,
+    Undefined,
+}
+
+impl Exception {
+    /// As `exit(Reason)`.
+    pub fn exit(reason: Term) -> Self {
+        Self(Cause::Exit(reason))
+    }
+
+    /// The module has no such function: `undef`.
+    pub fn undefined() -> Self {
+        Self(Cause::Undefined)
+    }
+
+    /// The caller has sent something wrong, and nothing was done: `{not_done, bad_call, Text}`.
+    pub fn bad_call(text: impl Display) -> Self {
+        Self::told(Outcome::NotDone, "bad_call", text)
+    }
+
+    pub(super) fn of(unanswered: Unanswered) -> Self {
+        match unanswered {
+            Unanswered::BadCall(text) => Self::bad_call(text),
+            Unanswered::Call(error) => error.into(),
+        }
+    }
+
+    /// The call was carried out, and its answer cannot be sent.
+    pub(super) fn answer_lost(reason: impl Display) -> Self {
+        CallError::Answer(reason.to_string()).into()
+    }
+
+    /// `{Outcome, Code, Text}`
+    pub(super) fn told(outcome: Outcome, code: &str, text: impl Display) -> Self {
+        let text: String = text.to_string().chars().take(TEXT_MAX).collect();
+        let outcome = Term::atom(foreign::word(outcome));
+        let reason = [outcome, Term::atom(code), Term::Binary(text.into())];
+        Self::exit(Term::tuple(reason))
+    }
+
+    /// Whether the call was carried out all the same.
+    pub(super) fn is_done(&self) -> bool {
+        let is_done = |word: &Term| word.is_atom(foreign::word(Outcome::Done));
+        matches!(&self.0, Cause::Exit(Term::Tuple(reason)) if reason.first().is_some_and(is_done))
+    }
+
+    /// The reason with which a process would end.
+    pub(super) fn into_reason(self) -> Term {
+        match self.0 {
+            Cause::Exit(reason) => reason,
+            Cause::Timeout => Term::atom("timeout"),
+            Cause::Undefined => Term::atom("undef"),
+        }
+    }
+}
+
+impl From<CallError> for Exception {
+    fn from(error: CallError) -> Self {
+        match error.outcome() {
+            Outcome::Unknown => Self(Cause::Timeout),
+            known => Self::told(known, foreign::code(&error), error),
+        }
+    }
+}
+
+/// The reason, as a shell shows it.
+impl Display for Exception {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.clone().into_reason().fmt(f)
+    }
+}
+
+impl std::error::Error for Exception {}

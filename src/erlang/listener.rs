@@ -1,0 +1,174 @@
+//! Decides who gets in: a node of this machine that proves the cookie in time, while there is room.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Shared};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::connection;
+use super::cookie::{Cookie, CookieFile};
+use super::handshake::{self, Candidate};
+use super::names::Names;
+use super::session::Session;
+use crate::log::throttle::Throttle;
+use crate::log::{debug, one_line, warn};
+use crate::net::unproven::{Place, Unproven};
+use crate::node::Node;
+
+/// The most Erlang nodes at a time. A further one is refused.
+const PEERS_MAX: usize = 64;
+/// The most connections that have not proven the cookie yet.
+const UNPROVEN_MAX: usize = 128;
+/// How long a handshake may take in all, as in Erlang.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(7);
+/// The pause after the system failed to accept a connection, for example because too many files are open.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Completes when the door closes.
+pub(super) type Closed = Shared<BoxFuture<'static, ()>>;
+
+/// What all connections of a door share.
+struct Listener {
+    names: Arc<Names>,
+    cookie: CookieFile,
+    places: Semaphore,
+    refusals: Throttle,
+}
+
+/// Listens where Erlang will look: at the address of that host. On Debian, the machine's own name is 127.0.1.1, not 127.0.0.1.
+pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
+    let found = lookup_host((host, 0)).await.into_iter().flatten();
+    // Erlang, too, takes loopback for a name of its own that nobody knows.
+    let addr = { found }
+        .find(SocketAddr::is_ipv4)
+        .unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+    TcpListener::bind(addr).await.map_err(|error| {
+        let ip = addr.ip();
+        format!("Erlang would look for the host {host} at {ip}, and this node cannot listen there: {error}; give the node a host of this machine, as in NAME@localhost")
+    })
+}
+
+/// Reads the cookie, on a thread that may wait for a disk.
+pub(super) async fn read_cookie(file: &CookieFile, node: &Node) -> Result<Option<Cookie>, String> {
+    let (file, node) = (file.clone(), node.clone());
+    let read = spawn_blocking(move || file.read(&node)).await;
+    read.map_err(|error| error.to_string())?
+}
+
+/// Accepts connections. It never returns, and its connections end when the door is `closed`.
+pub(super) async fn accept(socket: TcpListener, names: Names, cookie: CookieFile, closed: Closed) {
+    let listener = Arc::new(Listener {
+        names: Arc::new(names),
+        cookie,
+        places: Semaphore::new(PEERS_MAX),
+        refusals: Throttle::default(),
+    });
+    let unproven = Unproven::new(UNPROVEN_MAX);
+    loop {
+        let (stream, peer) = match socket.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                listener.log(&format!("cannot accept a connection from Erlang: {error}"));
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        if !stream.local_addr().is_ok_and(|own| is_local(peer, own)) {
+            listener.log(&format!("refused {peer}: the door for Erlang is for this machine only, since its traffic is not encrypted; run a node there, too"));
+            continue;
+        }
+        let (listener, closed) = (Arc::clone(&listener), closed.clone());
+        unproven.spawn(peer.ip(), async move |place| {
+            tokio::select! {
+                () = listener.serve(stream, place) => {}
+                () = closed => {}
+            }
+        });
+    }
+}
+
+/// A process that connects to an address of its own machine has that address itself, or one of loopback.
+fn is_local(peer: SocketAddr, own: SocketAddr) -> bool {
+    peer.ip().is_loopback() || peer.ip() == own.ip()
+}
+
+impl Listener {
+    async fn serve(&self, mut stream: TcpStream, unproven: Place) {
+        let (peer, _place) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
+            Ok(Ok(admitted)) => admitted,
+            Ok(Err(Some(reason))) => return self.log(&format!("refused {reason}")),
+            Ok(Err(None)) | Err(_) => return,
+        };
+        drop(unproven);
+        let (node, name) = (self.names.node.name(), one_line(&peer.name));
+        debug!(%node, "the Erlang node {name} has connected");
+        let mut session = Session::new(Arc::clone(&self.names), peer.flags);
+        match connection::serve(stream, &mut session)
+            .await
+            .map_err(|it| it.kind())
+        {
+            Ok(()) => debug!(%node, "the Erlang node {name} has gone"),
+            Err(io::ErrorKind::TimedOut) => self.log(&format!(
+                "hung up on the Erlang node {name}: it reads nothing"
+            )),
+            Err(_) => self.log(&format!(
+                "hung up on the Erlang node {name}: it has sent what no such node sends"
+            )),
+        }
+        // A cast counts, although its sender has gone.
+        while session.finish_one().await.is_some() {
+            session.outgoing.take();
+        }
+    }
+
+    /// The error says who was refused, and why. It is none if the connection has broken.
+    async fn admit(
+        &self,
+        stream: &mut TcpStream,
+    ) -> Result<(Candidate, SemaphorePermit<'_>), Option<String>> {
+        let broken = |error: io::Error| {
+            let text = "a connection at the door for Erlang: it is from no node of OTP 25 or later";
+            (error.kind() == io::ErrorKind::InvalidData).then(|| text.to_owned())
+        };
+        stream.set_nodelay(true).map_err(broken)?;
+        let peer = handshake::challenge(stream, &self.names.us)
+            .await
+            .map_err(broken)?;
+        let refused = |reason: &str| {
+            Some(format!(
+                "the Erlang node {}: {reason}",
+                one_line(&peer.name)
+            ))
+        };
+        let cookie = read_cookie(&self.cookie, &self.names.node).await;
+        let cookie = cookie.map_err(|reason| refused(&reason))?;
+        let cookie = cookie.filter(|cookie| peer.knows(cookie)).ok_or_else(|| {
+            refused(&match &self.cookie {
+                CookieFile::Named(path) => format!("it has not the cookie of {}; give it that one", path.display()),
+                CookieFile::Usual => "it has not the cookie of ~/.erlang.cookie; start it as this user, without -setcookie, or give this node a file with its cookie".to_owned(),
+            })
+        })?;
+        let full = |_| {
+            refused(&format!(
+                "{PEERS_MAX} are connected already; end some of them"
+            ))
+        };
+        let place = self.places.try_acquire().map_err(full)?;
+        peer.welcome(stream, &cookie).await.map_err(broken)?;
+        Ok((peer, place))
+    }
+
+    /// Any process of the machine can cause these lines.
+    fn log(&self, text: &str) {
+        if let Some(suppressed) = self.refusals.pass() {
+            let suppressed = (suppressed > 0).then_some(suppressed);
+            warn!(node = %self.names.node.name(), suppressed, "{text}");
+        }
+    }
+}

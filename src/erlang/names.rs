@@ -1,0 +1,199 @@
+//! What Erlang can reach on this node. Each server type and each module is a registered process, which lives as long as the door.
+//!
+//! ```text
+//!   gen_server:call({TYPE, Node}, {Key, Call})             a server; {Key, Call, Id} with an id
+//!   gen_server:call({MODULE, Node}, {Function, A, B})      a function
+//!   rpc:call(Node, MODULE, Function, [A, B])               the same function
+//! ```
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, FutureExt, ready};
+
+use super::codec;
+use super::exception::{Cause, Exception};
+use super::handshake::Identity;
+use super::term::Term;
+use crate::call::CallId;
+use crate::error::Outcome;
+use crate::node::Node;
+
+/// How a request ends.
+pub(super) type Answer = Result<Term, Exception>;
+/// A request that begins when it is polled.
+pub(super) type Work = BoxFuture<'static, Answer>;
+
+/// The names that each Erlang node has. The first one is a process, and answers `net_adm:ping`.
+pub(super) const BUILT_IN: [&str; 3] = ["net_kernel", "erlang", "erpc"];
+
+/// The serial of the pids of names. Other processes have greater ones.
+const OF_NAMES: u32 = 0;
+
+/// What has a name.
+#[derive(Clone)]
+pub(super) enum Named {
+    /// It gets the key, the id and the call.
+    Type(Arc<dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync>),
+    /// It gets the function and its arguments.
+    Module(Arc<dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync>),
+}
+
+/// The number of a name, which is also the id of its pid.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct NameId(usize);
+
+/// All names of one door.
+pub(super) struct Names {
+    pub(super) node: Node,
+    pub(super) us: Identity,
+    list: Vec<(String, Named)>,
+}
+
+impl Names {
+    pub(super) fn new(node: Node, us: Identity, mut list: Vec<(String, Named)>) -> Self {
+        let ping = |_, function: String, _| {
+            let yes = (function == "is_auth").then(|| Term::atom("yes"));
+            ready(yes.ok_or_else(Exception::undefined)).boxed()
+        };
+        list.push((BUILT_IN[0].to_owned(), Named::Module(Arc::new(ping))));
+        Self { node, us, list }
+    }
+
+    /// The name that an atom or a pid means.
+    pub(super) fn find(&self, process: &Term) -> Option<NameId> {
+        let at = match codec::numbers_of(process) {
+            Some([id, OF_NAMES, creation]) if creation == self.us.creation => id as usize,
+            _ => self.list.iter().position(|it| process.is_atom(&it.0))?,
+        };
+        (at < self.list.len()).then_some(NameId(at))
+    }
+
+    pub(super) fn pid(&self, NameId(at): NameId) -> Term {
+        codec::pid(&self.us.name, [at as u32, OF_NAMES, self.us.creation])
+    }
+
+    /// Prepares what a process has sent to a name. Also returns the key, if the request is for a server.
+    pub(super) fn request(&self, NameId(at): NameId, request: Term) -> (Option<String>, Work) {
+        let (name, named) = &self.list[at];
+        let Named::Type(server) = named else {
+            let mut parts = match request {
+                Term::Tuple(parts) if !parts.is_empty() => parts,
+                function => vec![function],
+            };
+            let function = parts.remove(0);
+            let work = self.apply(Term::atom(name), function, parts);
+            return (None, work.map(|end| end.map_err(Failed::into_exit)).boxed());
+        };
+        match address(name, request) {
+            Ok((key, id, call)) => {
+                let (node, server, own) = (self.node.clone(), Arc::clone(server), key.clone());
+                (
+                    Some(key),
+                    guarded(async move { server(&node, &own, id, call).await }),
+                )
+            }
+            Err(wrong) => (None, ready(Err(wrong)).boxed()),
+        }
+    }
+
+    /// Prepares `Module:Function(Arguments)`.
+    pub(super) fn apply(
+        &self,
+        module: Term,
+        function: Term,
+        arguments: Vec<Term>,
+    ) -> BoxFuture<'static, Result<Term, Failed>> {
+        let named = self.list.iter().find(|it| module.is_atom(&it.0));
+        let work = match (named, &function) {
+            (Some((_, Named::Module(code))), Term::Atom(function)) => {
+                let (node, code) = (self.node.clone(), Arc::clone(code));
+                let (function, arguments) = (function.clone(), arguments.clone());
+                guarded(async move { code(node, function, arguments).await })
+            }
+            (_, Term::Atom(function)) if module.is_atom("erlang") => {
+                ready(self.built_in(function, &arguments)).boxed()
+            }
+            _ => ready(Err(Exception::undefined())).boxed(),
+        };
+        let failed = |exception: Exception| match exception.0 {
+            Cause::Undefined => {
+                let call = [
+                    module,
+                    function,
+                    Term::List(arguments),
+                    Term::List(Vec::new()),
+                ];
+                Failed::Undefined(Term::List(vec![Term::tuple(call)]))
+            }
+            Cause::Exit(_) | Cause::Timeout => Failed::With(exception),
+        };
+        work.map(|answer| answer.map_err(failed)).boxed()
+    }
+
+    /// The functions of the module `erlang` by which a peer finds our processes.
+    fn built_in(&self, function: &str, arguments: &[Term]) -> Answer {
+        match (function, arguments) {
+            ("node", []) => Ok(Term::atom(&self.us.name)),
+            ("registered", []) => Ok(Term::List(
+                self.list.iter().map(|it| Term::atom(&it.0)).collect(),
+            )),
+            ("whereis", [name @ Term::Atom(_)]) => Ok(self
+                .find(name)
+                .map_or(Term::atom("undefined"), |id| self.pid(id))),
+            _ => Err(Exception::undefined()),
+        }
+    }
+}
+
+/// How a function ends without a value.
+#[derive(Debug)]
+pub(super) enum Failed {
+    With(Exception),
+    /// There is no such function. This is the stack of the error.
+    Undefined(Term),
+}
+
+impl Failed {
+    /// What ends the process in which the function has run.
+    pub(super) fn into_exit(self) -> Exception {
+        match self {
+            Self::With(exception) => exception,
+            Self::Undefined(stack) => Exception::exit(Term::tuple([Term::atom("undef"), stack])),
+        }
+    }
+}
+
+/// Takes `{Key, Call}` or `{Key, Call, Id}` apart.
+fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), Exception> {
+    match request {
+        Term::Tuple(mut parts) if matches!(parts.len(), 2 | 3) => {
+            let id = parts.split_off(2).pop().map(CallId::from);
+            Ok((parts[0].key()?, id, parts.remove(1)))
+        }
+        other => Err(Exception::bad_call(format_args!(
+            "'{name}' takes {{Key, Call}} or {{Key, Call, Id}}, not {}",
+            other.brief()
+        ))),
+    }
+}
+
+/// Runs code of the application. If it panics, or makes a term that Erlang does not have, only its own caller hears of it.
+fn guarded(code: impl Future<Output = Answer> + Send + 'static) -> Work {
+    Box::pin(async move {
+        let Ok(answer) = AssertUnwindSafe(code).catch_unwind().await else {
+            let text = "the function that answers Erlang has panicked; see the log of the node";
+            return Err(Exception::told(Outcome::Unknown, "crashed", text));
+        };
+        let (term, outcome) = match &answer {
+            Ok(term) => (term, Outcome::Done),
+            Err(Exception(Cause::Exit(reason))) => (reason, Outcome::Unknown),
+            Err(_) => return answer,
+        };
+        let lost = |flaw| {
+            let text = format!("the answer is no term of Erlang: {flaw}");
+            Exception::told(outcome, "answer_lost", text)
+        };
+        term.check().map_err(lost).and(answer)
+    })
+}

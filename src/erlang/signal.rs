@@ -1,0 +1,268 @@
+//! What Erlang nodes say to each other after the handshake. A frame has a control tuple, which begins with a number, and perhaps one more
+//! term. An empty frame is a tick.
+
+use super::codec::{self, Reader};
+use super::handshake::Flags;
+use super::term::{Kind, Term};
+
+/// The byte with which a frame without an atom cache begins.
+const PASS_THROUGH: u8 = 112;
+
+const LINK: i128 = 1;
+const SEND: i128 = 2;
+const EXIT: i128 = 3;
+const SEND_TO_NAME: i128 = 6;
+const MONITOR: i128 = 19;
+const DOWN: i128 = 21;
+const SEND_FROM: i128 = 22;
+const SPAWN: i128 = 29;
+const SPAWNED: i128 = 31;
+const SEND_TO_ALIAS: i128 = 33;
+const UNLINK: i128 = 35;
+const UNLINKED: i128 = 36;
+const ALTERNATE_ACTION: i128 = 37;
+// These have a token of `seq_trace` at their end, which we ignore.
+const TRACED_SEND: i128 = 12;
+const TRACED_SEND_TO_NAME: i128 = 16;
+const TRACED_SEND_FROM: i128 = 23;
+const TRACED_SPAWN: i128 = 30;
+
+/// The flag of [`ALTERNATE_ACTION`] that says: the receiver is an alias.
+const TO_ALIAS: i128 = 4;
+
+/// What a peer says. Where a term is optional, none means that it is too long or too deep for us.
+#[derive(PartialEq, Debug)]
+pub(super) enum Incoming {
+    Tick,
+    /// `gen_server:call`, or with no caller `gen_server:cast`. The receiver is a name or a pid.
+    Request {
+        from: Term,
+        to: Term,
+        caller: Option<Caller>,
+        request: Option<Term>,
+    },
+    Spawn(Spawn),
+    /// A monitor or a link, for a name or a pid.
+    Watch {
+        of: Term,
+        watcher: Watcher,
+    },
+    Unlink {
+        id: Term,
+        from: Term,
+        to: Term,
+    },
+    /// Plain messages, exits, the ends of monitors, and what later releases add.
+    Ignored,
+}
+
+/// A process that waits in `gen_server:call`.
+#[derive(PartialEq, Debug)]
+pub(super) struct Caller {
+    pid: Term,
+    tag: Term,
+}
+
+/// The wish for a new process, which is also how `rpc` and `erpc` call.
+#[derive(PartialEq, Debug)]
+pub(super) struct Spawn {
+    id: Term,
+    parent: Term,
+    links: bool,
+    monitors: bool,
+    pub(super) module: Term,
+    pub(super) function: Term,
+    pub(super) arguments: Option<Vec<Term>>,
+}
+
+/// A process that wants to hear of the end of another one.
+#[derive(PartialEq, Debug)]
+pub(super) struct Watcher {
+    pid: Term,
+    /// None for a link.
+    monitor: Option<Term>,
+}
+
+/// Reads a frame, or the beginning of one. None if no Erlang node sends it.
+pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
+    if frame.is_empty() {
+        return Some(Incoming::Tick);
+    }
+    let mut reader = Reader(frame.strip_prefix(&[PASS_THROUGH])?);
+    let Term::Tuple(control) = reader.whole()? else {
+        return None;
+    };
+    let (Term::Integer(number), fields) = control.split_first()? else {
+        return None;
+    };
+    Some(match (*number, fields) {
+        (SEND | TRACED_SEND | SEND_FROM | TRACED_SEND_FROM, [from, to, ..])
+        | (SEND_TO_NAME | TRACED_SEND_TO_NAME, [from, _, to, ..]) => {
+            read_request(from, to, reader).unwrap_or(Incoming::Ignored)
+        }
+        (SPAWN | TRACED_SPAWN, fields) => Incoming::Spawn(read_spawn(fields, reader)?),
+        (LINK, [pid, of]) => watch(pid, of, None),
+        (MONITOR, [pid, of, monitor]) => watch(pid, of, Some(monitor)),
+        (UNLINK, [id, from, to]) => {
+            let [id, from, to] = [id, from, to].map(Term::clone);
+            Incoming::Unlink { id, from, to }
+        }
+        _ => Incoming::Ignored,
+    })
+}
+
+/// Reads `{'$gen_call', {Pid, Tag}, Request}` or `{'$gen_cast', Request}` piece by piece, so we know whom to tell if the request is too much.
+fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incoming> {
+    let caller = match (reader.whole_tuple()?, reader.element()?) {
+        (2, label) if label.is_atom("$gen_cast") => None,
+        (3, label) if label.is_atom("$gen_call") => {
+            let Term::Tuple(caller) = reader.element()? else {
+                return None;
+            };
+            let [pid, tag] = caller.try_into().ok()?;
+            Some(Caller { pid, tag })
+        }
+        _ => return None,
+    };
+    Some(Incoming::Request {
+        from: from.clone(),
+        to: to.clone(),
+        caller,
+        request: reader.element(),
+    })
+}
+
+fn read_spawn(fields: &[Term], mut reader: Reader<'_>) -> Option<Spawn> {
+    let [id, parent, _leader, Term::Tuple(code), options, ..] = fields else {
+        return None;
+    };
+    let ([module, function, _arity], Term::List(options)) = (&code[..], options) else {
+        return None;
+    };
+    let has = |name| {
+        options.iter().any(|option| match option {
+            Term::Tuple(pair) => pair.first().is_some_and(|it| it.is_atom(name)),
+            option => option.is_atom(name),
+        })
+    };
+    Some(Spawn {
+        id: id.clone(),
+        parent: parent.clone(),
+        links: has("link"),
+        monitors: has("monitor"),
+        module: module.clone(),
+        function: function.clone(),
+        arguments: match reader.whole() {
+            Some(Term::List(arguments)) => Some(arguments),
+            _ => None,
+        },
+    })
+}
+
+fn watch(pid: &Term, of: &Term, monitor: Option<&Term>) -> Incoming {
+    let (pid, of, monitor) = (pid.clone(), of.clone(), monitor.cloned());
+    let watcher = Watcher { pid, monitor };
+    Incoming::Watch { of, watcher }
+}
+
+impl Caller {
+    /// The alias in `[alias | Alias]` or `[[alias | Alias] | _]`.
+    fn alias(&self) -> Option<Term> {
+        let (head, tail) = codec::head_and_tail(&self.tag)?;
+        let (label, alias) = codec::head_and_tail(&head).unwrap_or((head, tail));
+        (label.is_atom("alias") && alias.is(Kind::Reference)).then_some(alias)
+    }
+}
+
+impl Spawn {
+    /// The parent, as often as it has asked to hear of the end.
+    pub(super) fn watchers(&self) -> Vec<Watcher> {
+        let link = self.links.then_some(None);
+        let monitor = self.monitors.then(|| Some(self.id.clone()));
+        let watcher = |monitor| {
+            let pid = self.parent.clone();
+            Watcher { pid, monitor }
+        };
+        link.into_iter().chain(monitor).map(watcher).collect()
+    }
+}
+
+/// The frames that wait to be written to one peer.
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    peer: Flags,
+    bytes: Vec<u8>,
+}
+
+impl Outgoing {
+    pub(super) fn new(peer: Flags) -> Self {
+        let bytes = Vec::new();
+        Self { peer, bytes }
+    }
+
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.bytes)
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.bytes.extend([0; 4]);
+    }
+
+    /// Answers a call. The answer goes to the alias if there is one: then a caller that has given up never sees it.
+    pub(super) fn reply(&mut self, server: Term, caller: Caller, answer: Term) {
+        let (number, fields) = match caller.alias() {
+            Some(alias) if self.peer.has(Flags::ALTERNATE_ACTION) => (
+                ALTERNATE_ACTION,
+                vec![Term::Integer(TO_ALIAS), server, alias],
+            ),
+            Some(alias) if self.peer.has(Flags::ALIAS) => (SEND_TO_ALIAS, vec![server, alias]),
+            _ => (SEND, vec![Term::atom(""), caller.pid]),
+        };
+        self.frame(number, fields, Some(Term::tuple([caller.tag, answer])));
+    }
+
+    /// Tells a caller that its call has failed. To a caller, a server that crashes is one whose monitor says so. The tag is that monitor, or
+    /// has it as its alias. The tag of `multi_call` in OTP 25 is neither, so there the answer is `{error, Reason}`.
+    pub(super) fn fail(&mut self, called: Term, server: Term, caller: Caller, reason: Term) {
+        let is_reference = |tag: &Term| tag.is(Kind::Reference);
+        match caller
+            .alias()
+            .or(Some(caller.tag.clone()).filter(is_reference))
+        {
+            Some(monitor) => self.frame(DOWN, [called, caller.pid, monitor, reason], None),
+            None => self.reply(server, caller, Term::tuple([Term::atom("error"), reason])),
+        }
+    }
+
+    /// Tells a parent the pid of its new process, or with an atom why there is none.
+    pub(super) fn spawned(&mut self, spawn: &Spawn, result: Term) {
+        let is_there = result.is(Kind::Pid);
+        let flags =
+            i128::from(is_there && spawn.links) | i128::from(is_there && spawn.monitors) << 1;
+        let (id, parent) = (spawn.id.clone(), spawn.parent.clone());
+        self.frame(SPAWNED, [id, parent, Term::Integer(flags), result], None);
+    }
+
+    /// Tells a watcher that a process has ended.
+    pub(super) fn ended(&mut self, process: Term, watcher: Watcher, reason: Term) {
+        match watcher.monitor {
+            Some(monitor) => self.frame(DOWN, [process, watcher.pid, monitor, reason], None),
+            None => self.frame(EXIT, [process, watcher.pid, reason], None),
+        }
+    }
+
+    pub(super) fn unlinked(&mut self, id: Term, ours: Term, theirs: Term) {
+        self.frame(UNLINKED, [id, ours, theirs], None);
+    }
+
+    fn frame(&mut self, number: i128, fields: impl IntoIterator<Item = Term>, more: Option<Term>) {
+        let control = Term::tuple([Term::Integer(number)].into_iter().chain(fields));
+        let start = self.bytes.len();
+        self.bytes.extend([0, 0, 0, 0, PASS_THROUGH]);
+        for term in [control].into_iter().chain(more) {
+            codec::write_whole(&term, &mut self.bytes);
+        }
+        let length = (self.bytes.len() - start - 4) as u32;
+        self.bytes[start..start + 4].copy_from_slice(&length.to_be_bytes());
+    }
+}

@@ -1,0 +1,141 @@
+//! The connections whose peers have not proven a cookie yet. Anybody can open such connections and say nothing.
+//!
+//! If there are too many, the oldest one from the address with the most connections has to go, or the oldest of all if no address has
+//! many. An honest handshake takes milliseconds, so silent clients push out each other, and nobody else.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use tokio::task::AbortHandle;
+
+use crate::sync::lock;
+
+/// The unproven connections of one listener.
+pub(crate) struct Unproven(Arc<Mutex<List>>);
+
+/// A connection's entry in [`Unproven`]. Its task drops this when the peer has proven the cookie.
+pub(crate) struct Place {
+    number: u64,
+    list: Arc<Mutex<List>>,
+}
+
+struct List {
+    most: usize,
+    next: u64,
+    /// The oldest first. The handle is none until the task is spawned.
+    tasks: BTreeMap<u64, (IpAddr, Option<AbortHandle>)>,
+}
+
+impl Unproven {
+    /// Room for so many connections.
+    pub(crate) fn new(most: usize) -> Self {
+        let (next, tasks) = (0, BTreeMap::new());
+        Self(Arc::new(Mutex::new(List { most, next, tasks })))
+    }
+
+    /// Spawns the task of a connection from that address. Returns whether another task was aborted to make room for it.
+    pub(crate) fn spawn<F>(&self, addr: IpAddr, task: impl FnOnce(Place) -> F) -> bool
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (number, crowded_out) = {
+            let mut list = lock(&self.0);
+            let crowded_out = list.make_room();
+            (list.add(addr), crowded_out)
+        };
+        let was_full = crowded_out.inspect(AbortHandle::abort).is_some();
+        let list = Arc::clone(&self.0);
+        // We must not hold the lock here: a runtime that shuts down drops the task at once, and dropping its `Place` takes the lock.
+        let task = tokio::spawn(task(Place { number, list }));
+        lock(&self.0).attach(number, task.abort_handle());
+        was_full
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        lock(&self.list).tasks.remove(&self.number);
+    }
+}
+
+impl List {
+    fn add(&mut self, addr: IpAddr) -> u64 {
+        self.next += 1;
+        self.tasks.insert(self.next, (addr, None));
+        self.next
+    }
+
+    fn attach(&mut self, number: u64, task: AbortHandle) {
+        if let Some((_, place)) = self.tasks.get_mut(&number) {
+            *place = Some(task);
+        }
+    }
+
+    /// Removes one connection if there are too many, and returns its task.
+    fn make_room(&mut self) -> Option<AbortHandle> {
+        if self.tasks.len() < self.most {
+            return None;
+        }
+        let mut crowds = HashMap::<IpAddr, usize>::new();
+        for (addr, _) in self.tasks.values() {
+            *crowds.entry(*addr).or_default() += 1;
+        }
+        let crowd = crowds.into_iter().max_by_key(|(_, count)| *count);
+        let crowd = crowd.filter(|(_, count)| *count >= self.most / 8);
+        let may_go = |addr| crowd.is_none_or(|(crowd, _)| crowd == addr);
+        let mut oldest_first = self.tasks.iter();
+        let (&number, _) = oldest_first.find(|(_, (addr, _))| may_go(*addr))?;
+        self.tasks.remove(&number)?.1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOST: usize = 512;
+
+    #[tokio::test]
+    async fn of_too_many_strangers_the_oldest_of_a_crowd_goes_else_the_oldest_of_all() {
+        let mut unproven = List {
+            most: MOST,
+            next: 0,
+            tasks: BTreeMap::new(),
+        };
+        let enter = |unproven: &mut List, addr| {
+            let gone = unproven.make_room();
+            let number = unproven.add(addr);
+            let task = tokio::spawn(std::future::pending::<()>());
+            unproven.attach(number, task.abort_handle());
+            (number, gone.is_some())
+        };
+        let (flood, honest) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let (first, _) = enter(&mut unproven, honest);
+        for number in 1..2_000 {
+            let (_, gone) = enter(&mut unproven, flood);
+            assert_eq!(gone, number >= MOST);
+        }
+        assert_eq!(unproven.tasks.len(), MOST);
+        assert!(
+            unproven.tasks.remove(&first).is_some(),
+            "it was never in the way"
+        );
+
+        let mut unproven = List {
+            most: MOST,
+            next: 0,
+            tasks: BTreeMap::new(),
+        };
+        let each = |n: u32| IpAddr::from((0x7f00_0000 + n).to_be_bytes());
+        for n in 0..MOST as u32 - 1 {
+            enter(&mut unproven, each(n));
+        }
+        let two = [(); 2].map(|()| enter(&mut unproven, honest).0);
+        enter(&mut unproven, each(2_000));
+        assert!(
+            two.iter()
+                .all(|number| unproven.tasks.remove(number).is_some())
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! Real Erlang nodes, with an epmd of their own. They are those of the `PATH`: put another release first to test with that.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+
+use super::sandbox::{Killed, Sandbox};
+use super::skipped::skipped;
+use super::{PATIENCE, wait_for};
+
+/// Reads expressions, and writes the value of each in one line. An exception is `{Class, Reason}`.
+const EVALUATE: &str = r#"io:setopts([{encoding, unicode}]),
+    (fun Next(Before) ->
+        {ok, Expressions, _} = case io:parse_erl_exprs('') of {ok, _, _} = Read -> Read; _ -> halt() end,
+        {value, Value, After} = try erl_eval:exprs(Expressions, Before) catch Class:Reason -> {value, {Class, Reason}, Before} end,
+        io:format("~0p~n", [Value]),
+        Next(After)
+    end)([])."#;
+
+/// Whether that program is on the `PATH`. If not, says that the test is skipped.
+pub(crate) fn has(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_there = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    if !is_there {
+        let test = thread::current().name().unwrap_or_default().to_owned();
+        skipped(&test, &format!("there is no '{program}' on the PATH"));
+    }
+    is_there
+}
+
+/// Writes a cookie file that only we can read.
+pub(crate) fn write_cookie(path: &Path, secret: &str) {
+    fs::write(path, secret).expect("a file");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+}
+
+/// An epmd that only one test knows.
+pub(crate) struct Epmd {
+    pub(crate) port: u16,
+    process: Option<Killed>,
+}
+
+impl Epmd {
+    /// None if there is no Erlang: then the test is skipped.
+    pub(crate) fn start() -> Option<Self> {
+        (has("erl") && has("epmd")).then(|| {
+            wait_for("an epmd gets a port", || {
+                // The system gives no connection such a port, so it stays free while this epmd is stopped.
+                let port = rand::random_range(10_000..20_000);
+                drop(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?);
+                let process = Some(spawn_epmd(port)?);
+                Some(Self { port, process })
+            })
+        })
+    }
+
+    pub(crate) fn stop(&mut self) {
+        self.process = None;
+    }
+
+    pub(crate) fn start_again(&mut self) {
+        self.process = Some(wait_for("epmd starts again", || spawn_epmd(self.port)));
+    }
+
+    /// Whether a node of that short name is registered.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        names(self.port).is_some_and(|names| names.contains(&format!("name {name} at")))
+    }
+
+    /// A program of Erlang that sees only this epmd and that sandbox, and listens on loopback.
+    pub(crate) fn command(&self, sandbox: &Sandbox, program: &str) -> Command {
+        let mut command = sandbox.command(program);
+        let flags = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}";
+        command.env("ERL_AFLAGS", flags).env("LANG", "C.UTF-8");
+        command.env("ERL_EPMD_PORT", self.port.to_string());
+        command.current_dir(sandbox.path("home"));
+        command
+    }
+
+    /// Starts an Erlang node. It has the cookie in the sandbox's home, which it makes if there is none.
+    pub(crate) fn shell(&self, sandbox: &Sandbox, name: &str, options: &[&str]) -> Shell {
+        let log = File::create(sandbox.log_file(name)).expect("a log");
+        let mut command = self.command(sandbox, "erl");
+        // A scheduler that spins would take the processor from the other tests.
+        command.args(["+S", "1", "+sbwt", "none", "-noshell"]);
+        command.args([
+            if name.contains('.') {
+                "-name"
+            } else {
+                "-sname"
+            },
+            name,
+        ]);
+        command.args(options).args(["-eval", EVALUATE]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.stderr(log).spawn().expect("erl starts");
+        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let (sender, lines) = channel();
+        thread::spawn(move || {
+            let mut lines = BufReader::new(stdout.expect("a pipe")).lines();
+            lines.try_for_each(|line| sender.send(line.ok()?).ok())
+        });
+        Shell {
+            stdin: stdin.expect("a pipe"),
+            lines,
+            _process: Killed(child),
+        }
+    }
+}
+
+/// None if it ends, since another program has taken the port.
+fn spawn_epmd(port: u16) -> Option<Killed> {
+    // Erlang asks for a node at the address of its host.
+    let host = gethostname::gethostname().to_string_lossy().into_owned();
+    let found = (host.split('.').next().unwrap_or_default(), 0).to_socket_addrs();
+    let own = found.into_iter().flatten().find(SocketAddr::is_ipv4);
+    let own = own.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
+    let mut command = Command::new("epmd");
+    command.args(["-port", &port.to_string(), "-address", &own.to_string()]);
+    let mut process = Killed(command.stderr(Stdio::null()).spawn().expect("epmd starts"));
+    let runs = wait_for("epmd listens, or ends", || match process.0.try_wait() {
+        Ok(None) => names(port).map(|_| true),
+        _ => Some(false),
+    });
+    runs.then_some(process)
+}
+
+fn names(port: u16) -> Option<String> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
+    stream.write_all(&[0, 1, b'n']).ok()?;
+    let mut names = Vec::new();
+    stream.read_to_end(&mut names).ok()?;
+    Some(String::from_utf8_lossy(&names).into_owned())
+}
+
+/// An Erlang node that evaluates what it is given, and remembers its variables.
+pub(crate) struct Shell {
+    stdin: ChildStdin,
+    lines: Receiver<String>,
+    _process: Killed,
+}
+
+impl Shell {
+    /// The value of these expressions. A report of the node, such as one about a wrong frame, comes in its place.
+    #[track_caller]
+    pub(crate) fn ask(&mut self, expressions: &str) -> String {
+        writeln!(self.stdin, "{expressions}.").expect("erl runs");
+        let line = self.lines.recv_timeout(PATIENCE);
+        line.unwrap_or_else(|why| panic!("erl has no value for {expressions}: {why}"))
+    }
+
+    /// Checks the value of each line. A `…` stands for any text.
+    #[track_caller]
+    pub(crate) fn check(&mut self, lines: &[(&str, &str)]) {
+        for (expressions, wanted) in lines {
+            let value = self.ask(expressions);
+            assert!(
+                fits(&value, wanted),
+                "{expressions}\n  is {value}\n  not {wanted}"
+            );
+        }
+    }
+}
+
+fn fits(text: &str, pattern: &str) -> bool {
+    let Some((start, more)) = pattern.split_once('…') else {
+        return text == pattern;
+    };
+    text.strip_prefix(start).is_some_and(|rest| {
+        let mut ends = (0..=rest.len()).filter_map(|at| rest.get(at..));
+        ends.any(|end| fits(end, more))
+    })
+}
