@@ -30,13 +30,15 @@ pub(super) const BUILT_IN: [&str; 3] = ["net_kernel", "erlang", "erpc"];
 /// The serial of the pids of names. Other processes have greater ones.
 const OF_NAMES: u32 = 0;
 
+/// Answers for a server type. It gets the key, the id and the call.
+type OfType = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
+/// Answers for a module. It gets the function and its arguments.
+type OfModule = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
+
 /// What has a name.
-#[derive(Clone)]
 pub(super) enum Named {
-    /// It gets the key, the id and the call.
-    Type(Arc<dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync>),
-    /// It gets the function and its arguments.
-    Module(Arc<dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync>),
+    Type(Arc<OfType>),
+    Module(Arc<OfModule>),
 }
 
 /// The number of a name, which is also the id of its pid.
