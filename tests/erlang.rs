@@ -5,6 +5,7 @@ mod guard;
 mod life;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::erlang::{Door, Erlang, Exception, Term};
@@ -77,6 +78,7 @@ impl GenServer for Cart {
 /// A solo node with carts, and with the module `lab`.
 struct Scene {
     door: Option<Door>,
+    gate: Arc<Semaphore>,
     node: Node,
     sandbox: Sandbox,
     runtime: Runtime,
@@ -90,11 +92,12 @@ impl Scene {
         let node = runtime.block_on(builder.start()).expect("a node");
         let mut scene = Self {
             door: None,
+            gate: Arc::new(Semaphore::new(0)),
             node,
             sandbox,
             runtime,
         };
-        let gate = std::sync::Arc::new(Semaphore::new(0));
+        let gate = Arc::clone(&scene.gate);
         let door = scene.builder(epmd_port).expose::<Cart>();
         let door = door.module("lab", move |_, function, arguments| {
             lab(gate.clone(), function, arguments)
@@ -124,7 +127,7 @@ impl Scene {
 
 /// `wait` ends after an `open`.
 async fn lab(
-    gate: std::sync::Arc<Semaphore>,
+    gate: Arc<Semaphore>,
     function: String,
     mut arguments: Vec<Term>,
 ) -> Result<Term, Exception> {

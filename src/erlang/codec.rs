@@ -227,6 +227,19 @@ fn write_integer(number: i128, to: &mut Vec<u8>) {
     }
 }
 
+/// The term of an integer that may be too large for [`Term::Integer`].
+pub(super) fn unsigned(number: u128) -> Term {
+    let bytes = [&[SMALL_BIG, 16, 0][..], &number.to_le_bytes()].concat();
+    Reader(&bytes).element().expect("it is an integer")
+}
+
+/// The value of an opaque integer, if a `u128` has it.
+pub(super) fn as_unsigned(term: &Term) -> Option<u128> {
+    let mut reader = inside(term, Kind::Integer)?;
+    reader.array().filter(|head| *head == [16, 0])?;
+    reader.array().map(u128::from_le_bytes)
+}
+
 /// The numbers of a pid: id, serial, and the creation of its node.
 pub(super) type PidNumbers = [u32; 3];
 

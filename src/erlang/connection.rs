@@ -16,19 +16,20 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 /// How often we tick while we do not read, and so do not see the ticks of the peer.
 const TICK_EVERY: Duration = Duration::from_millis(250);
 
-/// Serves a peer until it hangs up. Then the session still has the jobs that nobody has waited for.
+/// Serves a peer until it hangs up: then the session may still have jobs. Or until the door is `closing`, and all jobs have ended.
 ///
 /// # Errors
 /// `InvalidData` after a frame that no Erlang node sends, `TimedOut` if the peer does not read.
 pub(super) async fn serve(
     stream: impl AsyncRead + AsyncWrite,
     session: &mut Session,
+    closing: impl Future,
 ) -> io::Result<()> {
     let (from, mut to) = tokio::io::split(stream);
     let frames = stream::unfold(BufReader::new(from), async |mut from| {
         Some((frame(&mut from).await.ok()?, from))
     });
-    let mut frames = pin!(frames);
+    let (mut frames, mut closing) = (pin!(frames), pin!(closing));
     loop {
         let has_room = session.has_room();
         tokio::select! {
@@ -39,13 +40,17 @@ pub(super) async fn serve(
             }
             Some(()) = session.finish_one() => {}
             () = sleep(TICK_EVERY), if !has_room => {}
+            _ = &mut closing => break,
         }
         if !has_room {
             session.outgoing.tick();
         }
-        // If the peer is gone, we still read the casts that it has sent before.
-        let _ = write(&mut to, &session.outgoing.take()).await?;
+        write(&mut to, session).await?;
     }
+    while session.finish_one().await.is_some() {
+        write(&mut to, session).await?;
+    }
+    Ok(())
 }
 
 /// Reads a frame, and returns its first [`FRAME_MAX`] bytes.
@@ -59,7 +64,9 @@ async fn frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// The outer error is that the peer does not read.
-async fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<io::Result<()>> {
-    Ok(timeout(STALL_MAX, to.write_all(bytes)).await?)
+/// Writes what the session has for the peer. It is no error if the peer is gone: we still read the casts that it has sent before.
+async fn write(to: &mut (impl AsyncWrite + Unpin), session: &mut Session) -> io::Result<()> {
+    let bytes = session.outgoing.take();
+    let _is_gone = timeout(STALL_MAX, to.write_all(&bytes)).await?;
+    Ok(())
 }

@@ -18,7 +18,7 @@ use crate::protocol::types::NodeName;
 const PORT: u16 = 4369;
 /// How often we look for epmd. An `erl` that has started it needs longer than this until it connects.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long we wait after something has answered, and has not taken the name. epmd writes a line into its log each time.
+/// How long we wait after something has answered, and has not registered the name. epmd writes a line into its log each time.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 /// How long epmd may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -107,7 +107,7 @@ impl Registration {
         self.state = State::Refused;
     }
 
-    /// Returns whether epmd has taken the name.
+    /// Returns whether epmd has registered the name.
     async fn register(&self, stream: &mut TcpStream) -> io::Result<bool> {
         // A hidden node on TCP that speaks version 6, no more and no less.
         const KIND: [u8; 6] = [b'H', 0, 0, 6, 0, 6];
@@ -117,12 +117,12 @@ impl Registration {
         );
         send(stream, &[b"x", &port, &KIND, &name, &sized(&[])]).await?;
         // The answer ends with a creation, of two or four bytes. We have our own.
-        let (width, is_taken) = match stream.read_u16().await?.to_be_bytes() {
+        let (width, is_registered) = match stream.read_u16().await?.to_be_bytes() {
             [b'v', result] => (4, result == 0),
             [b'y', result] => (2, result == 0),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
         stream.read_exact(&mut [0; 4][..width]).await?;
-        Ok(is_taken)
+        Ok(is_registered)
     }
 }

@@ -12,14 +12,16 @@ const TEXT_MAX: usize = 2_000;
 /// Why a call from Erlang has no answer. The caller exits, as if it had called a process that crashed.
 ///
 /// The operator `?` makes one of a [`CallError`]. The guide has [the reasons](crate::guide::erlang#errors) that the caller sees.
+///
+/// That reason speaks of the one call that has failed. If your function has changed something before it, `not_done` would mislead: return
+/// [`unknown`](Self::unknown) then.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Exception(pub(super) Cause);
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Cause {
     Exit(Term),
-    /// The outcome is unknown.
-    Timeout,
+    Unknown,
     Undefined,
 }
 
@@ -27,6 +29,11 @@ impl Exception {
     /// As `exit(Reason)`.
     pub fn exit(reason: Term) -> Self {
         Self(Cause::Exit(reason))
+    }
+
+    /// Something may have been done, or not: `timeout`.
+    pub fn unknown() -> Self {
+        Self(Cause::Unknown)
     }
 
     /// The module has no such function: `undef`.
@@ -41,6 +48,11 @@ impl Exception {
 
     pub(super) fn of(unanswered: Unanswered) -> Self {
         match unanswered {
+            Unanswered::BadCall(text) if text.contains("sequence, expected a string") => {
+                Self::bad_call(format_args!(
+                    "{text}; send a string as a binary, such as <<\"abc\">>"
+                ))
+            }
             Unanswered::BadCall(text) => Self::bad_call(text),
             Unanswered::Call(error) => error.into(),
         }
@@ -69,7 +81,7 @@ impl Exception {
     pub(super) fn into_reason(self) -> Term {
         match self.0 {
             Cause::Exit(reason) => reason,
-            Cause::Timeout => Term::atom("timeout"),
+            Cause::Unknown => Term::atom("timeout"),
             Cause::Undefined => Term::atom("undef"),
         }
     }
@@ -78,7 +90,7 @@ impl Exception {
 impl From<CallError> for Exception {
     fn from(error: CallError) -> Self {
         match error.outcome() {
-            Outcome::Unknown => Self(Cause::Timeout),
+            Outcome::Unknown => Self::unknown(),
             known => Self::told(known, foreign::code(&error), error),
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -34,18 +34,39 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) type Closed = Shared<BoxFuture<'static, ()>>;
 
 /// What all connections of a door share.
-struct Listener {
+pub(super) struct Listener {
     names: Arc<Names>,
     cookie: CookieFile,
-    places: Semaphore,
-    refusals: Throttle,
+    /// Each admitted peer has a seat until its jobs have ended.
+    seats: Semaphore,
+    is_closing: watch::Sender<bool>,
+    /// Any process of the machine can cause lines in the log. Those about strangers must not hide those about Erlang nodes.
+    strangers: Throttle,
+    peers: Throttle,
+}
+
+/// Why a connection was not admitted.
+enum Refusal {
+    /// It has broken, or the door closes.
+    Silent,
+    Stranger,
+    Peer(String),
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::InvalidData => Self::Stranger,
+            _ => Self::Silent,
+        }
+    }
 }
 
 /// Listens where Erlang will look: at the address of that host. On Debian, the machine's own name is 127.0.1.1, not 127.0.0.1.
 pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
-    let found = lookup_host((host, 0)).await.into_iter().flatten();
+    let mut found = lookup_host((host, 0)).await.into_iter().flatten();
     // Erlang, too, takes loopback for a name of its own that nobody knows.
-    let addr = { found }
+    let addr = found
         .find(SocketAddr::is_ipv4)
         .unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
     TcpListener::bind(addr).await.map_err(|error| {
@@ -61,65 +82,87 @@ pub(super) async fn read_cookie(file: &CookieFile, node: &Node) -> Result<Option
     read.map_err(|error| error.to_string())?
 }
 
-/// Accepts connections. It never returns, and its connections end when the door is `closed`.
-pub(super) async fn accept(socket: TcpListener, names: Names, cookie: CookieFile, closed: Closed) {
-    let listener = Arc::new(Listener {
-        names: Arc::new(names),
-        cookie,
-        places: Semaphore::new(PEERS_MAX),
-        refusals: Throttle::default(),
-    });
-    let unproven = Unproven::new(UNPROVEN_MAX);
-    loop {
-        let (stream, peer) = match socket.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                listener.log(&format!("cannot accept a connection from Erlang: {error}"));
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        if !stream.local_addr().is_ok_and(|own| is_local(peer, own)) {
-            listener.log(&format!("refused {peer}: the door for Erlang is for this machine only, since its traffic is not encrypted; run a node there, too"));
-            continue;
-        }
-        let (listener, closed) = (Arc::clone(&listener), closed.clone());
-        unproven.spawn(peer.ip(), async move |place| {
-            tokio::select! {
-                () = listener.serve(stream, place) => {}
-                () = closed => {}
-            }
-        });
-    }
-}
-
 /// A process that connects to an address of its own machine has that address itself, or one of loopback.
 fn is_local(peer: SocketAddr, own: SocketAddr) -> bool {
     peer.ip().is_loopback() || peer.ip() == own.ip()
 }
 
 impl Listener {
+    pub(super) fn new(names: Names, cookie: CookieFile) -> Self {
+        Self {
+            names: Arc::new(names),
+            cookie,
+            seats: Semaphore::new(PEERS_MAX),
+            is_closing: watch::Sender::new(false),
+            strangers: Throttle::default(),
+            peers: Throttle::default(),
+        }
+    }
+
+    /// Accepts connections. It never returns, and its connections end at once when the door is `closed`.
+    pub(super) async fn accept(self: Arc<Self>, socket: TcpListener, closed: Closed) {
+        let unproven = Unproven::new(UNPROVEN_MAX);
+        loop {
+            let (stream, peer) = match socket.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    self.log(
+                        &self.peers,
+                        &format!("cannot accept a connection from Erlang: {error}"),
+                    );
+                    sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            if !stream.local_addr().is_ok_and(|own| is_local(peer, own)) {
+                let text = format!(
+                    "refused {peer}: the door for Erlang is for this machine only, since its traffic is not encrypted; run a node there, too"
+                );
+                self.log(&self.strangers, &text);
+                continue;
+            }
+            let (listener, closed) = (Arc::clone(&self), closed.clone());
+            unproven.spawn(peer.ip(), async move |place| {
+                tokio::select! {
+                    () = listener.serve(stream, place) => {}
+                    () = closed => {}
+                }
+            });
+        }
+    }
+
+    /// Reads and admits no more, and waits until all jobs have ended.
+    pub(super) async fn drain(&self) {
+        self.is_closing.send_replace(true);
+        let _all = self.seats.acquire_many(PEERS_MAX as u32).await;
+    }
+
     async fn serve(&self, mut stream: TcpStream, unproven: Place) {
-        let (peer, _place) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
+        let (peer, _seat) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
             Ok(Ok(admitted)) => admitted,
-            Ok(Err(Some(reason))) => return self.log(&format!("refused {reason}")),
-            Ok(Err(None)) | Err(_) => return,
+            Ok(Err(Refusal::Peer(text))) => return self.log(&self.peers, &text),
+            Ok(Err(Refusal::Stranger)) => {
+                let text = "refused a connection at the door for Erlang: it is from no Erlang node, or from one before OTP 23";
+                return self.log(&self.strangers, text);
+            }
+            Ok(Err(Refusal::Silent)) | Err(_) => return,
         };
         drop(unproven);
         let (node, name) = (self.names.node.name(), one_line(&peer.name));
         debug!(%node, "the Erlang node {name} has connected");
         let mut session = Session::new(Arc::clone(&self.names), peer.flags);
-        match connection::serve(stream, &mut session)
-            .await
-            .map_err(|it| it.kind())
-        {
+        let mut is_closing = self.is_closing.subscribe();
+        let closing = async { is_closing.wait_for(|it| *it).await.is_ok() };
+        let hung_up = |why| {
+            self.log(
+                &self.peers,
+                &format!("hung up on the Erlang node {name}: {why}"),
+            )
+        };
+        match connection::serve(stream, &mut session, closing).await {
             Ok(()) => debug!(%node, "the Erlang node {name} has gone"),
-            Err(io::ErrorKind::TimedOut) => self.log(&format!(
-                "hung up on the Erlang node {name}: it reads nothing"
-            )),
-            Err(_) => self.log(&format!(
-                "hung up on the Erlang node {name}: it has sent what no such node sends"
-            )),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => hung_up("it reads nothing"),
+            Err(_) => hung_up("it has sent what no such node sends"),
         }
         // A cast counts, although its sender has gone.
         while session.finish_one().await.is_some() {
@@ -127,46 +170,37 @@ impl Listener {
         }
     }
 
-    /// The error says who was refused, and why. It is none if the connection has broken.
     async fn admit(
         &self,
         stream: &mut TcpStream,
-    ) -> Result<(Candidate, SemaphorePermit<'_>), Option<String>> {
-        let broken = |error: io::Error| {
-            let text = "a connection at the door for Erlang: it is from no node of OTP 25 or later";
-            (error.kind() == io::ErrorKind::InvalidData).then(|| text.to_owned())
-        };
-        stream.set_nodelay(true).map_err(broken)?;
-        let peer = handshake::challenge(stream, &self.names.us)
-            .await
-            .map_err(broken)?;
-        let refused = |reason: &str| {
-            Some(format!(
-                "the Erlang node {}: {reason}",
-                one_line(&peer.name)
-            ))
-        };
+    ) -> Result<(Candidate, SemaphorePermit<'_>), Refusal> {
+        stream.set_nodelay(true)?;
+        let peer = handshake::challenge(stream, &self.names.us).await?;
+        let name = one_line(&peer.name);
+        let refused = |why: &str| Refusal::Peer(format!("refused the Erlang node {name}: {why}"));
         let cookie = read_cookie(&self.cookie, &self.names.node).await;
-        let cookie = cookie.map_err(|reason| refused(&reason))?;
+        let cookie = cookie.map_err(|why| refused(&why))?;
         let cookie = cookie.filter(|cookie| peer.knows(cookie)).ok_or_else(|| {
             refused(&match &self.cookie {
-                CookieFile::Named(path) => format!("it has not the cookie of {}; give it that one", path.display()),
-                CookieFile::Usual => "it has not the cookie of ~/.erlang.cookie; start it as this user, without -setcookie, or give this node a file with its cookie".to_owned(),
+                CookieFile::Named(path) => format!("it does not have the cookie of {}; give it that one", path.display()),
+                CookieFile::Usual => "it does not have the cookie of ~/.erlang.cookie; start it as this user, without -setcookie, or give this node a file with its cookie".to_owned(),
             })
         })?;
+        if *self.is_closing.borrow() {
+            return Err(Refusal::Silent);
+        }
         let full = |_| {
             refused(&format!(
                 "{PEERS_MAX} are connected already; end some of them"
             ))
         };
-        let place = self.places.try_acquire().map_err(full)?;
-        peer.welcome(stream, &cookie).await.map_err(broken)?;
-        Ok((peer, place))
+        let seat = self.seats.try_acquire().map_err(full)?;
+        peer.welcome(stream, &cookie).await?;
+        Ok((peer, seat))
     }
 
-    /// Any process of the machine can cause these lines.
-    fn log(&self, text: &str) {
-        if let Some(suppressed) = self.refusals.pass() {
+    fn log(&self, throttle: &Throttle, text: &str) {
+        if let Some(suppressed) = throttle.pass() {
             let suppressed = (suppressed > 0).then_some(suppressed);
             warn!(node = %self.names.node.name(), suppressed, "{text}");
         }

@@ -20,7 +20,7 @@
 //   epmd ◀── where we listen
 //   listener ─ handshake, cookie       who gets in
 //      └─ connection ─ session ─┬─ signal ─ codec     frames and their terms
-//                               └─ names ─ values     server types and modules; `foreign` makes calls of values
+//                               └─ names ─ values ─ writer   server types and modules; terms and the values of Rust
 
 mod codec;
 mod connection;
@@ -36,6 +36,7 @@ mod term;
 #[cfg(test)]
 mod tests;
 mod values;
+mod writer;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -48,6 +49,7 @@ use tokio::sync::oneshot;
 use self::cookie::CookieFile;
 use self::epmd::Registration;
 use self::handshake::Identity;
+use self::listener::Listener;
 use self::names::{BUILT_IN, Named, Names};
 use crate::call::CallId;
 use crate::foreign;
@@ -70,10 +72,10 @@ pub struct Erlang {
 
 /// An open door. It closes when you drop this, or when its node stops: then Erlang sees `nodedown`. It keeps the node running, as any
 /// handle does.
-#[derive(Debug)]
 #[must_use = "the door closes when this is dropped"]
 pub struct Door {
     addr: SocketAddr,
+    listener: Arc<Listener>,
     _closes: oneshot::Sender<()>,
 }
 
@@ -99,8 +101,10 @@ impl Erlang {
         self.expose_with(call::<G>)
     }
 
-    /// Like [`expose`](Self::expose), but `answer` says what a call means, and what its answer looks like. It gets the server of the key, with
-    /// the id if there is one, and the call. It can leave calls to [`call`].
+    /// Like [`expose`](Self::expose), but `answer` says what a call means, and what its answer looks like. It gets the server of the key, and
+    /// the call. It can leave calls to [`call`].
+    ///
+    /// That handle has the caller's id, if there is one. So make one call with it: a second one would only get the answer of the first.
     ///
     /// ```no_run
     /// # use serde::{Deserialize, Serialize};
@@ -229,14 +233,20 @@ impl Erlang {
             closed.boxed().shared(),
             Names::new(self.node, us, self.names),
         );
+        let listener = Arc::new(Listener::new(names, self.cookie));
+        let accepting = Arc::clone(&listener).accept(socket, closed.clone());
         tokio::spawn(async move {
             tokio::select! {
-                () = listener::accept(socket, names, self.cookie, closed.clone()) => {}
+                () = accepting => {}
                 () = registration.keep() => {}
                 () = closed => {}
             }
         });
-        Ok(Door { addr, _closes })
+        Ok(Door {
+            addr,
+            listener,
+            _closes,
+        })
     }
 
     fn check_names(&self) -> Result<(), String> {
@@ -266,6 +276,20 @@ impl Door {
     /// Where it listens. Erlang learns the port from epmd.
     pub fn addr(&self) -> SocketAddr {
         self.addr
+    }
+
+    /// Reads no more from Erlang, carries out the calls and casts that it has read, and closes. Do this before the node leaves. Give it a
+    /// timeout: if you drop the future, the door closes at once, and the log tells how many it has given up.
+    pub async fn close(self) {
+        self.listener.drain().await;
+    }
+}
+
+impl fmt::Debug for Door {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Door")
+            .field("addr", &self.addr)
+            .finish_non_exhaustive()
     }
 }
 

@@ -128,7 +128,7 @@ impl Names {
                 ];
                 Failed::Undefined(Term::List(vec![Term::tuple(call)]))
             }
-            Cause::Exit(_) | Cause::Timeout => Failed::With(exception),
+            Cause::Exit(_) | Cause::Unknown => Failed::With(exception),
         };
         work.map(|answer| answer.map_err(failed)).boxed()
     }
@@ -170,7 +170,7 @@ impl Failed {
 fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), Exception> {
     match request {
         Term::Tuple(mut parts) if matches!(parts.len(), 2 | 3) => {
-            let id = parts.split_off(2).pop().map(CallId::from);
+            let id = parts.split_off(2).first().and_then(Term::id);
             Ok((parts[0].key()?, id, parts.remove(1)))
         }
         other => Err(Exception::bad_call(format_args!(

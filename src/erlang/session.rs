@@ -105,6 +105,13 @@ impl Session {
                 caller,
                 request,
             } => self.request(&from, to, caller, request, bytes),
+            Incoming::System { to, caller } => {
+                if let Some(name) = self.names.find(&to) {
+                    let refusal =
+                        Exception::bad_call("this process is in Rust, and knows no `sys`; call it");
+                    self.answer(name, to, Some(caller), Err(refusal));
+                }
+            }
             Incoming::Spawn(spawn) => self.spawn(spawn, bytes),
             Incoming::Watch { of, watcher } => self.watch(of, watcher, bytes),
             // From now on the peer ignores the exit of that link, so we need not forget it.
@@ -251,6 +258,14 @@ impl Session {
     }
 }
 
+impl Drop for Session {
+    fn drop(&mut self) {
+        if self.jobs > 0 {
+            warn!(node = %self.names.node.name(), "the door for Erlang has closed before {} calls and casts had ended", self.jobs);
+        }
+    }
+}
+
 /// `erpc`, and `rpc` through it, spawn a function of their own that calls the wanted one. Returns the wanted one, after the reference by
 /// which a caller knows the result.
 fn unwrapped(
@@ -280,7 +295,7 @@ fn erpc_result(reference: Term, result: Result<Term, Failed>) -> Term {
         Ok(value) => ("return", vec![value]),
         Err(Failed::Undefined(stack)) => ("error", vec![Term::atom("undef"), stack]),
         // Just as if the caller's own time had run out.
-        Err(Failed::With(Exception(Cause::Timeout))) => (
+        Err(Failed::With(Exception(Cause::Unknown))) => (
             "error",
             vec![Term::tuple(["erpc", "timeout"].map(Term::atom))],
         ),
@@ -296,7 +311,7 @@ fn too_large() -> Exception {
     Exception::told(Outcome::NotDone, "too_large", text)
 }
 
-/// Nobody waits for a cast, so the log tells if it has failed. A call that has no answer is right for a cast.
+/// Nobody waits for a cast, so the log tells if it has failed. One that lacks only its answer has not failed.
 fn log_cast(names: &Names, throttle: &Throttle, to: &Term, exception: &Exception) {
     if !exception.is_done()
         && let Some(suppressed) = throttle.pass()

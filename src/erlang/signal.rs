@@ -41,6 +41,11 @@ pub(super) enum Incoming {
         caller: Option<Caller>,
         request: Option<Term>,
     },
+    /// A question of the module `sys`, which `gen_server:stop` asks, too.
+    System {
+        to: Term,
+        caller: Caller,
+    },
     Spawn(Spawn),
     /// A monitor or a link, for a name or a pid.
     Watch {
@@ -115,12 +120,17 @@ pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
 fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incoming> {
     let caller = match (reader.whole_tuple()?, reader.element()?) {
         (2, label) if label.is_atom("$gen_cast") => None,
-        (3, label) if label.is_atom("$gen_call") => {
+        (3, label) if label.is_atom("$gen_call") || label.is_atom("system") => {
             let Term::Tuple(caller) = reader.element()? else {
                 return None;
             };
             let [pid, tag] = caller.try_into().ok()?;
-            Some(Caller { pid, tag })
+            let caller = Caller { pid, tag };
+            if label.is_atom("system") {
+                let to = to.clone();
+                return Some(Incoming::System { to, caller });
+            }
+            Some(caller)
         }
         _ => return None,
     };
@@ -166,6 +176,13 @@ fn watch(pid: &Term, of: &Term, monitor: Option<&Term>) -> Incoming {
 }
 
 impl Caller {
+    /// The monitor in `Monitor` or `[_ | Monitor]`. The tag of `multi_call` in OTP 25 has none.
+    fn monitor(&self) -> Option<Term> {
+        let end =
+            codec::head_and_tail(&self.tag).map_or_else(|| self.tag.clone(), |(_, tail)| tail);
+        end.is(Kind::Reference).then_some(end)
+    }
+
     /// The alias in `[alias | Alias]` or `[[alias | Alias] | _]`.
     fn alias(&self) -> Option<Term> {
         let (head, tail) = codec::head_and_tail(&self.tag)?;
@@ -221,14 +238,10 @@ impl Outgoing {
         self.frame(number, fields, Some(Term::tuple([caller.tag, answer])));
     }
 
-    /// Tells a caller that its call has failed. To a caller, a server that crashes is one whose monitor says so. The tag is that monitor, or
-    /// has it as its alias. The tag of `multi_call` in OTP 25 is neither, so there the answer is `{error, Reason}`.
+    /// Tells a caller that its call has failed. To a caller, a server that crashes is one whose monitor says so. If we do not know the
+    /// monitor, the answer is `{error, Reason}`.
     pub(super) fn fail(&mut self, called: Term, server: Term, caller: Caller, reason: Term) {
-        let is_reference = |tag: &Term| tag.is(Kind::Reference);
-        match caller
-            .alias()
-            .or(Some(caller.tag.clone()).filter(is_reference))
-        {
+        match caller.monitor() {
             Some(monitor) => self.frame(DOWN, [called, caller.pid, monitor, reason], None),
             None => self.reply(server, caller, Term::tuple([Term::atom("error"), reason])),
         }

@@ -19,7 +19,7 @@ const RESERVED: [&str; 29] = [
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Term {
-    /// An integer. One of more than 128 bits is [opaque](Opaque).
+    /// An integer. One that is too large for this is [opaque](Opaque).
     Integer(i128),
     /// A float. Erlang has neither NaN nor infinity.
     Float(f64),
@@ -31,13 +31,13 @@ pub enum Term {
     Tuple(Vec<Term>),
     /// A list, which is also a string of Erlang.
     List(Vec<Term>),
-    /// A map. No key may be there twice.
+    /// A map. No key may be there twice. The pairs come in any order, which `==` does not ignore.
     Map(Vec<(Term, Term)>),
     /// What can only be sent back.
     Opaque(Opaque),
 }
 
-/// A pid, a reference, a port, a fun, a bit string, an improper list, or an integer of more than 128 bits, as it came.
+/// A pid, a reference, a port, a fun, a bit string, an improper list, or an integer beyond `i128`, as it came.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opaque {
     pub(super) kind: Kind,

@@ -150,7 +150,7 @@ async fn a_flood_is_not_read_beyond_the_limits_and_the_peer_gets_ticks_meanwhile
             }
         };
         tokio::select! {
-            _ = connection::serve(ours, &mut session) => panic!("the connection stays"),
+            _ = connection::serve(ours, &mut session, std::future::pending::<()>()) => panic!("the connection stays"),
             () = flood => panic!("all of it was read"),
             tick = from.read_u32() => assert_eq!(tick.unwrap(), 0),
         }

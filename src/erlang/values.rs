@@ -1,4 +1,4 @@
-//! Turns terms into the plain values that JSON becomes, too, and back. `foreign` does the rest for both.
+//! Turns terms into the values of Rust, and back. Calls, and answers of unknown types, go through the plain values that JSON becomes, too.
 
 use rmpv::Value;
 use serde::Serialize;
@@ -7,32 +7,35 @@ use serde::de::DeserializeOwned;
 use super::codec;
 use super::exception::Exception;
 use super::term::Term;
+use super::writer::{self, Writer};
 use crate::call::CallId;
 use crate::foreign;
+
+/// What Elixir, JSON and Erlang say for nothing.
+const NOTHING: [&str; 3] = ["nil", "null", "undefined"];
 
 impl Term {
     /// Reads a value of your own type, [by the rules for calls](crate::guide::erlang#calls-and-answers).
     ///
     /// # Errors
     /// The term is no such value: a [bad call](Exception::bad_call).
-    pub fn read<T: DeserializeOwned>(self) -> Result<T, Exception> {
-        foreign::read(&mut value_of(self)?).map_err(Exception::bad_call)
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, Exception> {
+        foreign::read(&mut value_of(self.clone())?).map_err(Exception::bad_call)
     }
 
-    /// The term of a value, [by the rules for answers](crate::guide::erlang#calls-and-answers).
+    /// The term of a value, [as one would write it in Erlang](crate::guide::erlang#answers-in-your-own-form): `Err(RoomFull)` is
+    /// `{error, room_full}`.
     ///
     /// # Errors
     /// The value cannot be written. The exception says that the call was carried out, and that its answer is lost.
     pub fn of(value: &impl Serialize) -> Result<Self, Exception> {
-        let bytes = foreign::packed(value).map_err(Exception::answer_lost)?;
-        let value = rmpv::decode::read_value(&mut &bytes[..]);
-        value.map(answer_of).map_err(Exception::answer_lost)
+        value.serialize(Writer).map_err(Exception::answer_lost)
     }
 
     /// The key of a server: the text of a binary, a string, an atom or an integer. `<<"7">>`, `"7"`, `'7'` and `7` are one key.
     ///
     /// # Errors
-    /// The term is something else: a [bad call](Exception::bad_call).
+    /// The term is something else, or is `nil`, `null` or `undefined`: a [bad call](Exception::bad_call).
     pub fn key(&self) -> Result<String, Exception> {
         let letter = |code: &Self| match code {
             Self::Integer(code) => char::from_u32((*code).try_into().ok()?),
@@ -41,7 +44,7 @@ impl Term {
         let text = match self {
             Self::Binary(bytes) => String::from_utf8(bytes.clone()).ok(),
             Self::List(codes) => codes.iter().map(letter).collect(),
-            Self::Atom(name) => Some(name.clone()),
+            Self::Atom(name) if !self.is_nothing() => Some(name.clone()),
             Self::Integer(number) => Some(number.to_string()),
             _ => None,
         };
@@ -53,25 +56,45 @@ impl Term {
             Exception::bad_call(text)
         })
     }
-}
 
-/// Any term is an id. A binary in UTF-8 is the same id as that text in Rust or in an `Idempotency-Key`, and an integer as that number.
-impl From<Term> for CallId {
-    fn from(term: Term) -> Self {
-        match &term {
-            Term::Integer(number) => return (*number).into(),
-            Term::Binary(bytes) => {
-                if let Ok(text) = str::from_utf8(bytes) {
-                    return text.into();
-                }
+    /// The id of a call. None for `nil`, `null` and `undefined`. A binary in UTF-8 is the same id as that text in Rust or in an
+    /// `Idempotency-Key`, and an integer as that number.
+    pub fn id(&self) -> Option<CallId> {
+        match self {
+            Self::Integer(number) => return Some(number.into()),
+            Self::Binary(bytes) if str::from_utf8(bytes).is_ok() => {
+                return str::from_utf8(bytes).ok().map(CallId::from);
             }
+            _ if self.is_nothing() => return None,
             _ => {}
         }
         // Ids are stored, so these bytes must never change.
-        let mut bytes = Vec::new();
-        codec::write_whole(&term, &mut bytes);
-        ("erlang", bytes).into()
+        Some(("erlang", bytes_of(&sorted(self))).into())
     }
+
+    fn is_nothing(&self) -> bool {
+        NOTHING.iter().any(|name| self.is_atom(name))
+    }
+}
+
+/// The same term, with the pairs of each map in one order. Two Erlang nodes may send equal maps in different orders.
+fn sorted(term: &Term) -> Term {
+    match term {
+        Term::Tuple(items) => Term::tuple(items.iter().map(sorted)),
+        Term::List(items) => Term::List(items.iter().map(sorted).collect()),
+        Term::Map(pairs) => {
+            let mut pairs = Vec::from_iter(pairs.iter().map(|(key, it)| (sorted(key), sorted(it))));
+            pairs.sort_by_cached_key(|(key, _)| bytes_of(key));
+            Term::Map(pairs)
+        }
+        other => other.clone(),
+    }
+}
+
+fn bytes_of(term: &Term) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    codec::write_whole(term, &mut bytes);
+    bytes
 }
 
 /// The plain value of a term that a caller has sent.
@@ -86,7 +109,7 @@ pub(super) fn value_of(term: Term) -> Result<Value, Exception> {
         Term::Atom(name) => match &*name {
             "true" => true.into(),
             "false" => false.into(),
-            "nil" | "null" | "undefined" => Value::Nil,
+            name if NOTHING.contains(&name) => Value::Nil,
             _ => name.into(),
         },
         Term::Binary(bytes) => match String::from_utf8(bytes) {
@@ -106,6 +129,9 @@ pub(super) fn value_of(term: Term) -> Result<Value, Exception> {
             )
         }
         Term::Opaque(_) => {
+            if let Some(number) = codec::as_unsigned(&term) {
+                return Ok(number.to_string().into());
+            }
             let text = format!("Rust has no value for {term}; send a binary in its place");
             return Err(Exception::bad_call(text));
         }
@@ -132,11 +158,8 @@ fn term_of(value: Value) -> Term {
             let number = it.as_i64().map(i128::from).or(it.as_u64().map(i128::from));
             Term::Integer(number.expect("it has 64 bits"))
         }
-        Value::F32(number) => term_of(Value::F64(number.into())),
-        Value::F64(number) if number.is_nan() => Term::atom("nan"),
-        Value::F64(f64::INFINITY) => Term::atom("infinity"),
-        Value::F64(f64::NEG_INFINITY) => Term::atom("neg_infinity"),
-        Value::F64(number) => Term::Float(number),
+        Value::F32(number) => writer::float(number.into()),
+        Value::F64(number) => writer::float(number),
         Value::String(text) => Term::Binary(text.into_bytes()),
         Value::Binary(bytes) | Value::Ext(_, bytes) => Term::Binary(bytes),
         Value::Array(items) => Term::List(items.into_iter().map(term_of).collect()),
@@ -149,23 +172,55 @@ fn term_of(value: Value) -> Term {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
+
     use super::*;
 
-    fn shown(value: &impl Serialize) -> String {
-        Term::of(value).expect("it can be written").to_string()
+    /// The answer as `expose` gives it.
+    fn plain(value: &impl Serialize) -> String {
+        let bytes = foreign::packed(value).unwrap();
+        answer_of(rmpv::decode::read_value(&mut &bytes[..]).unwrap()).to_string()
     }
 
     #[test]
-    fn a_result_is_a_tuple_as_the_whole_answer_and_a_map_within_one() {
-        assert_eq!(shown(&Ok::<_, ()>(u64::MAX)), "{ok,18446744073709551615}");
-        assert_eq!(shown(&Err::<(), _>("no")), r#"{error,<<"no">>}"#);
-        assert_eq!(shown(&[Ok::<_, ()>(-1)]), r#"[#{<<"Ok">> => -1}]"#);
+    fn a_result_of_unknown_type_is_a_tuple_as_the_whole_answer_and_a_map_within_one() {
+        assert_eq!(plain(&Ok::<_, ()>(u64::MAX)), "{ok,18446744073709551615}");
+        assert_eq!(plain(&Err::<(), _>("no")), r#"{error,<<"no">>}"#);
+        assert_eq!(plain(&[Ok::<_, ()>(-1)]), r#"[#{<<"Ok">> => -1}]"#);
     }
 
     #[test]
     fn floats_that_erlang_lacks_are_atoms() {
         let floats = [0.5, f32::NAN, f32::INFINITY, f32::NEG_INFINITY];
-        assert_eq!(shown(&floats), "[0.5,nan,infinity,neg_infinity]");
+        assert_eq!(plain(&floats), "[0.5,nan,infinity,neg_infinity]");
+    }
+
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    enum Refusal {
+        RoomFull,
+        HTTPError(u16, bool),
+        AlreadyIn { room: Option<String> },
+        Scores(BTreeMap<String, (i8, f32)>),
+    }
+
+    #[test]
+    fn a_value_of_a_known_type_has_atoms_and_tuples_and_can_be_read_again() {
+        let scores = [("Err".to_owned(), (-1, 0.5))].into();
+        let values = vec![
+            Ok(()),
+            Err(Refusal::RoomFull),
+            Err(Refusal::HTTPError(404, true)),
+            Err(Refusal::AlreadyIn { room: None }),
+            Err(Refusal::Scores(scores)),
+        ];
+        let term = Term::of(&values).unwrap();
+        let text = r#"[ok,{error,room_full},{error,{http_error,404,true}},{error,{already_in,#{room => nil}}},{error,{scores,#{<<"Err">> => {-1,0.5}}}}]"#;
+        assert_eq!(term.to_string(), text);
+        assert_eq!(term.read(), Ok(values));
+        let none = Term::of(&Ok::<Option<u8>, ()>(None)).unwrap();
+        assert_eq!(none.to_string(), "{ok,nil}");
     }
 
     #[test]
@@ -173,16 +228,36 @@ mod tests {
         for number in [i128::MIN, i64::MIN.into(), u64::MAX.into(), i128::MAX] {
             assert_eq!(Term::Integer(number).read(), Ok(number));
         }
+        for number in [5, u128::MAX] {
+            let term = Term::of(&number).unwrap();
+            assert!(term.is_integer() && term.read() == Ok(number));
+        }
         assert!(Term::Integer(1 << 64).read::<u64>().is_err());
     }
 
     #[test]
     fn an_id_is_that_of_rust_and_never_changes() {
-        let id = CallId::from;
-        assert_eq!(id(Term::Binary("order-7".into())), "order-7".into());
-        assert_eq!(id(Term::Integer(7)), 7.into());
+        assert_eq!(Term::Binary("order-7".into()).id(), Some("order-7".into()));
+        assert_eq!(Term::Integer(7).id(), Some(7.into()));
         let bytes = [131, 104, 2, 118, 0, 1, b'a', 97, 7];
         let term = Term::tuple([Term::atom("a"), Term::Integer(7)]);
-        assert_eq!(id(term), ("erlang", bytes).into());
+        assert_eq!(term.id(), Some(("erlang", bytes).into()));
+    }
+
+    #[test]
+    fn equal_maps_are_one_id_in_any_order() {
+        let id = |keys: [&str; 2]| {
+            let pairs = keys.map(|key| (Term::atom(key), Term::Integer(1)));
+            Term::tuple([Term::Map(pairs.into())]).id()
+        };
+        assert_eq!(id(["a", "b"]), id(["b", "a"]));
+        assert_ne!(id(["a", "b"]), id(["a", "c"]));
+    }
+
+    #[test]
+    fn nothing_is_neither_an_id_nor_a_key() {
+        for nothing in NOTHING.map(Term::atom) {
+            assert!(nothing.id().is_none() && nothing.key().is_err());
+        }
     }
 }

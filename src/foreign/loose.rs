@@ -301,8 +301,11 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
     }
 }
 
-/// The only one of the names that differs from this one in no more than case and underscores. Otherwise this one.
+/// The only one of the names that differs from this one in no more than case and underscores. Otherwise this one. Erlang says `error` for `Err`.
 fn as_in_rust<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
+    if (name, names) == ("error", &["Ok", "Err"][..]) {
+        return "Err";
+    }
     let letters = |name: &'a str| {
         name.chars()
             .filter(|c| *c != '_')

@@ -51,6 +51,8 @@ fn each_failure_says_whether_anything_was_done_and_the_connection_stays() {
             ("Call({a, pay})", "{exit,{{not_done,bad_call,<<…`pay`, expected one of `AddItem`…"),
             ("Call({a, {add_item, a, -1}})", "{exit,{{not_done,bad_call,<<…expected u32…"),
             ("Call({a, {add_item, self(), 1}})", "{exit,{{not_done,bad_call,<<…no value for #Pid…"),
+            (r#"Call({a, {add_item, "tea", 1}})"#, "{exit,{{not_done,bad_call,<<…as a binary…"),
+            ("gen_server:stop({cart, N})", "{exit,{{not_done,bad_call,<<…`sys`…"),
             ("Call(show)", "{exit,{{not_done,bad_call,<<…takes {Key, Call}…"),
             ("Call({1.5, show})", "{exit,{{not_done,bad_call,<<\"1.5 is no key…"),
             ("Call({<<>>, show})", "{exit,{{not_done,bad_request,<<\"bad name…"),
@@ -84,6 +86,7 @@ fn a_call_with_an_id_counts_once_whether_it_comes_from_erlang_or_rust() {
                 "[1,1]",
             ),
             (r#"Call({a, {add_item, a, 1}, <<"order-7">>})"#, "2"),
+            ("[Call({b, {add_item, a, 1}, nil}) || _ <- [1, 2]]", "[1,2]"),
         ]);
         let cart = scene.node.server::<Cart>("a").with_id("order-7");
         let again = cart.call(|to| Call::AddItem("a".to_owned(), 1, to));

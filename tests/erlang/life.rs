@@ -1,5 +1,7 @@
 //! How Erlang finds the node, watches its processes, and sees it go.
 
+use futures_util::FutureExt;
+
 use super::{Cart, Scene, with_shell};
 use crate::support::erlang::Epmd;
 use crate::support::wait_until;
@@ -112,4 +114,18 @@ fn a_door_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free
     });
     assert_eq!(shell.ask("Call({a, {add_item, a, 1}})"), "1");
     drop(second);
+}
+
+#[test]
+fn a_door_that_closes_carries_out_and_answers_what_it_has_read() {
+    with_shell(|_, scene, shell| {
+        let asked = "monitor_node(N, true), gen_server:cast({lab, N}, wait), Last = gen_server:send_request({lab, N}, {echo, 1}), net_adm:ping(N)";
+        assert_eq!(shell.ask(asked), "pong");
+        let mut closed = Box::pin(scene.door.take().expect("a door").close());
+        assert!(closed.as_mut().now_or_never().is_none());
+        scene.gate.add_permits(1);
+        scene.runtime.block_on(closed);
+        let ends = "{gen_server:wait_response(Last, infinity), receive {Down, N} -> Down end}";
+        assert_eq!(shell.ask(ends), "{{reply,1},nodedown}");
+    });
 }

@@ -171,6 +171,27 @@ fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it
 }
 
 #[test]
+fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_has_not() {
+    let Some(epmd) = Epmd::start() else { return };
+    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| with_door(&epmd, spec));
+    let casts = "[gen_server:cast({player, A}, {ann, {reward, 1}}) || _ <- lists:seq(1, 500)], net_adm:ping(A)";
+    assert_eq!(shell(&epmd, &cluster.sandbox).ask(casts), "pong");
+    let a = cluster.take("a");
+    a.end_input();
+    a.wait_for_end();
+    let log = cluster.sandbox.log("a");
+    let given_up = log
+        .split_once("has closed before ")
+        .map(|(_, rest)| rest.split(' ').next());
+    let given_up: i64 = given_up
+        .flatten()
+        .map_or(0, |it| it.parse().expect("a count"));
+    // The first of those may have been on its way.
+    let total = cluster.node("b").points("ann") + given_up;
+    assert!(total == 500 || (total == 501 && given_up > 0), "{total}");
+}
+
+#[test]
 fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     let Some(epmd) = Epmd::start() else { return };
     let options = |spec| with_door(&epmd, spec).option("--call-timeout", "500");

@@ -1,13 +1,18 @@
 //! Opens the door for Erlang, with the module `interface` of the Erlang original, and says the line to type.
 
 use std::path::{self, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::builder::FalseyValueParser;
 use statekeeper::erlang::{Door, Erlang, Exception, Term};
 use statekeeper::{CallError, Node, NodeName, Server};
+use tokio::time::timeout;
 
 use crate::players::{self, Call, Player};
+
+/// With the leave that follows, the program still ends before `docker stop` kills it.
+const CLOSE_MAX: Duration = Duration::from_millis(700);
 
 /// Whether there is a door, and whom it lets in.
 #[derive(Clone, Debug, clap::Args)]
@@ -55,14 +60,26 @@ pub(crate) async fn open(options: &Options, node: &Node) -> Result<Option<Door>>
     Ok(Some(door.open().await?))
 }
 
+/// Lets the door carry out what it has read, for [`CLOSE_MAX`] at most.
+pub(crate) async fn close(door: Option<Door>) {
+    if let Some(door) = door {
+        // The log tells what is left.
+        let _ = timeout(CLOSE_MAX, door.close()).await;
+    }
+}
+
 /// The line that says how to get in.
 pub(crate) fn way_in(options: &Options, node: &NodeName) -> String {
     // Erlang keeps hosts with a dot apart from those without.
     let has_dot = node.as_str()[node.short().len()..].contains('.');
-    let shell = if has_dot {
-        "-name shell@127.0.0.1"
+    let own = if node.short() == "shell" {
+        "erlang"
     } else {
-        "-sname shell"
+        "shell"
+    };
+    let shell = match has_dot {
+        true => format!("-name {own}@127.0.0.1"),
+        false => format!("-sname {own}"),
     };
     // With -setcookie, other users could read the cookie in the list of processes.
     let cookie = options.cookie_file.as_ref().map(|file| {
@@ -80,7 +97,7 @@ pub(crate) fn way_in(options: &Options, node: &NodeName) -> String {
 async fn interface(node: Node, function: String, arguments: Vec<Term>) -> Result<Term, Exception> {
     let to_change = |player: &Term, id: &[Term]| {
         let player = node.server::<Player>(&player.key()?);
-        Ok::<_, Exception>(players::for_changes(player, id.first()))
+        Ok::<_, Exception>(players::for_changes(player, id.first().and_then(Term::id)))
     };
     Ok(match (function.as_str(), &arguments[..]) {
         ("reward_player", [player, amount, id @ ..]) if id.len() <= 1 => {

@@ -214,7 +214,7 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
 /// One node's life: start, shell, leave. Returns whether all went well.
 async fn run(args: &Args, log: &Log) -> Result<bool> {
     let mut signals = Signals::new().context("cannot heed signals")?;
-    let (node, children, _erlang) = tokio::select! {
+    let (node, children, erlang) = tokio::select! {
         started = Box::pin(start(args, log)) => started?,
         // The select has dropped `start` by now, and with it killed the children.
         signal = signals.any() => std::process::exit(signal.code()),
@@ -242,6 +242,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         shell::run(&here, log, &mut signals, args.concurrent).await?
     };
     service::stopping();
+    erlang::close(erlang).await;
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());
     }
