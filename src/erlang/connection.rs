@@ -13,6 +13,8 @@ use super::signal;
 
 /// How long a peer may read nothing while we have something to write. Erlang gives a silent node as long.
 const STALL_MAX: Duration = Duration::from_secs(60);
+/// How long we wait for the peer to hang up after we have.
+const LINGER_MAX: Duration = Duration::from_secs(1);
 /// How often we tick while we do not read, and so do not see the ticks of the peer.
 const TICK_EVERY: Duration = Duration::from_millis(250);
 
@@ -49,6 +51,10 @@ pub(super) async fn serve(
     }
     while session.finish_one().await.is_some() {
         write(&mut to, session).await?;
+    }
+    // A socket that closes with unread bytes resets its connection, and the peer may lose our last answers.
+    if to.shutdown().await.is_ok() {
+        let _has_hung_up = timeout(LINGER_MAX, frames.count()).await;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::builder::FalseyValueParser;
 use statekeeper::erlang::{Door, Erlang, Exception, Term};
 use statekeeper::{CallError, Node, NodeName, Server};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::players::{self, Call, Player};
 
@@ -60,11 +60,15 @@ pub(crate) async fn open(options: &Options, node: &Node) -> Result<Option<Door>>
     Ok(Some(door.open().await?))
 }
 
-/// Lets the door carry out what it has read, for [`CLOSE_MAX`] at most.
-pub(crate) async fn close(door: Option<Door>) {
-    if let Some(door) = door {
-        // The log tells what is left.
-        let _ = timeout(CLOSE_MAX, door.close()).await;
+/// Lets the door carry out what it has read, for [`CLOSE_MAX`] at most. If this node is about to stop all others, it waits for all of that
+/// time: their doors get no notice, and need it as well.
+pub(crate) async fn close(door: Option<Door>, stops_all: bool) {
+    let Some(door) = door else { return };
+    let deadline = Instant::now() + CLOSE_MAX;
+    // The log tells what is left.
+    let _ = timeout_at(deadline, door.close()).await;
+    if stops_all {
+        sleep_until(deadline).await;
     }
 }
 

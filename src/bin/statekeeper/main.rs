@@ -242,7 +242,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         shell::run(&here, log, &mut signals, args.concurrent).await?
     };
     service::stopping();
-    erlang::close(erlang).await;
+    erlang::close(erlang, children.is_some() && args.keep).await;
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());
     }
