@@ -77,7 +77,7 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
         (r#"{"Add": [{"$bytes": 5}]}"#, 400, "bad_request", "base64"),
         (&"[".repeat(10_000), 400, "bad_request", "recursion"),
         (&too_large, 413, "too_large", "send less"),
-        (r#"{"add": [1]}"#, 422, "bad_call", "expected one of `Add`"),
+        (r#"{"Sub": [1]}"#, 422, "bad_call", "expected one of `Add`"),
         (r#""Fail""#, 500, "failed", "no luck"),
         (r#""Crash""#, 500, "crashed", "on purpose"),
     ] {
