@@ -212,7 +212,7 @@ fn after_sigterm_a_node_is_not_ready_and_answers_until_a_second_signal() {
     });
     assert_eq!(status(sandbox, "a", "GET /servers/player"), Some(200));
     wait_until("it ends", || {
-        a.signal(Signal::SIGINT);
+        a.signal(Signal::SIGTERM);
         status(sandbox, "a", "GET /healthz").is_none()
     });
 }
