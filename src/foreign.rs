@@ -1,4 +1,4 @@
-//! What the doors for HTTP and for Erlang share: how a plain value becomes a call, how its answer becomes one, and the words for errors.
+//! Makes a typed call from a plain value, and names its errors. The doors for HTTP and for Erlang both call servers through this module.
 
 mod loose;
 

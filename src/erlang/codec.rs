@@ -167,6 +167,13 @@ pub(super) fn write_whole(term: &Term, to: &mut Vec<u8>) {
     write(term, to);
 }
 
+/// The bytes of a whole term.
+pub(super) fn bytes_of(term: &Term) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_whole(term, &mut bytes);
+    bytes
+}
+
 fn write(term: &Term, to: &mut Vec<u8>) {
     match term {
         Term::Integer(number) => write_integer(*number, to),
@@ -267,7 +274,7 @@ pub(super) fn head_and_tail(list: &Term) -> Option<(Term, Term)> {
     Some((reader.element()?, reader.element()?))
 }
 
-/// What follows the tag of an opaque term of that kind.
+/// A reader for the bytes after the tag. None unless the term is opaque, and of that kind.
 fn inside(term: &Term, kind: Kind) -> Option<Reader<'_>> {
     match term {
         Term::Opaque(it) if it.kind == kind => Some(Reader(&it.bytes[1..])),
@@ -281,12 +288,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    fn bytes_of(term: &Term) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        write_whole(term, &mut bytes);
-        bytes
-    }
 
     fn any_term() -> impl Strategy<Value = Term> {
         let leaves = prop_oneof![

@@ -28,7 +28,7 @@ impl CookieFile {
     /// Reads the cookie, which must not be that of the node's cluster. None if Erlang has not made its usual file yet.
     ///
     /// # Errors
-    /// What is wrong, and what to do.
+    /// The text names the fault of the file, and its remedy.
     pub(super) fn read(&self, node: &Node) -> Result<Option<Cookie>, String> {
         let path = match self {
             Self::Named(path) => path.clone(),

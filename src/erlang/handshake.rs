@@ -17,12 +17,12 @@ use tokio::net::TcpStream;
 use super::codec::Reader;
 use super::cookie::Cookie;
 
-/// What a node can do.
+/// The features of the protocol that a node supports, as bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Flags(pub(super) u64);
 
 impl Flags {
-    /// What OTP 25 to 29 demand: today's forms of all terms, and of unlinking.
+    /// OTP 25 to 29 demand these features: today's forms of all terms, and of unlinking.
     const MANDATORY: u64 = 0x107_0f94 | 0x200_0000 | 0x400_0000 | 0x4 << 32;
     /// Monitors, by pid and by name.
     const MONITORS: u64 = 0x08 | 0x20;

@@ -33,7 +33,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Completes when the door closes.
 pub(super) type Closed = Shared<BoxFuture<'static, ()>>;
 
-/// What all connections of a door share.
+/// The state that all connections of a door share.
 pub(super) struct Listener {
     names: Arc<Names>,
     cookie: CookieFile,

@@ -1,4 +1,4 @@
-//! What Erlang can reach on this node. Each server type and each module is a registered process, which lives as long as the door.
+//! Routes a request from Erlang to its server type or module. Each server type and each module is a registered process, which lives as long as the door.
 //!
 //! ```text
 //!   gen_server:call({TYPE, Node}, {Key, Call})             a server; {Key, Call, Id} with an id
@@ -35,7 +35,7 @@ type OfType = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
 /// Answers for a module. It gets the function and its arguments.
 type OfModule = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
-/// What has a name.
+/// The server type or the module behind a registered name.
 pub(super) enum Named {
     Type(Arc<OfType>),
     Module(Arc<OfModule>),
@@ -157,7 +157,7 @@ pub(super) enum Failed {
 }
 
 impl Failed {
-    /// What ends the process in which the function has run.
+    /// Turns the failure into the exit of the process that has run the function.
     pub(super) fn into_exit(self) -> Exception {
         match self {
             Self::With(exception) => exception,

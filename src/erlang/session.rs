@@ -33,7 +33,7 @@ const WATCHERS_MAX: usize = 16;
 type Lane = (Option<codec::PidNumbers>, NameId, Option<String>);
 type Job = BoxFuture<'static, Ended>;
 
-/// What has become of a job.
+/// The result of a job, and whom the session must tell.
 enum Ended {
     Request {
         lane: Lane,
@@ -52,7 +52,7 @@ enum Ended {
 /// A spawned process that still runs.
 struct Process {
     watchers: Vec<Watcher>,
-    /// Those of the frames that it holds on to.
+    /// The bytes of the frames that have spawned the process and added its watchers.
     bytes: usize,
 }
 

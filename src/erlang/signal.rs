@@ -1,4 +1,4 @@
-//! What Erlang nodes say to each other after the handshake. A frame has a control tuple, which begins with a number, and perhaps one more
+//! Reads and writes the frames that follow the handshake. A frame has a control tuple, which begins with a number, and perhaps one more
 //! term. An empty frame is a tick.
 
 use super::codec::{self, Reader};
@@ -30,7 +30,7 @@ const TRACED_SPAWN: i128 = 30;
 /// The flag of [`ALTERNATE_ACTION`] that says: the receiver is an alias.
 const TO_ALIAS: i128 = 4;
 
-/// What a peer says. Where a term is optional, none means that it is too long or too deep for us.
+/// A signal from a peer. Where a term is optional, none means that it is too long or too deep for us.
 #[derive(PartialEq, Debug)]
 pub(super) enum Incoming {
     Tick,

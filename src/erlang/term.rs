@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 /// The most characters of an atom.
 const ATOM_MAX: usize = 255;
 
-/// What Erlang does not read as an atom without quotes.
+/// Erlang reads these keywords as atoms only in quotes.
 const RESERVED: [&str; 29] = [
     "after", "and", "andalso", "band", "begin", "bnot", "bor", "bsl", "bsr", "bxor", "case",
     "catch", "cond", "div", "else", "end", "fun", "if", "let", "maybe", "not", "of", "or",
@@ -33,7 +33,7 @@ pub enum Term {
     List(Vec<Term>),
     /// A map. No key may be there twice. The pairs come in any order, which `==` does not ignore.
     Map(Vec<(Term, Term)>),
-    /// What can only be sent back.
+    /// A term that Rust cannot look into, such as a pid. It can be sent back.
     Opaque(Opaque),
 }
 

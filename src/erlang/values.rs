@@ -4,14 +4,14 @@ use rmpv::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::codec;
+use super::codec::{self, bytes_of};
 use super::exception::Exception;
 use super::term::Term;
 use super::writer::{self, Writer};
 use crate::call::CallId;
 use crate::foreign;
 
-/// What Elixir, JSON and Erlang say for nothing.
+/// The atoms that mean "no value" in Elixir, JSON and Erlang.
 const NOTHING: [&str; 3] = ["nil", "null", "undefined"];
 
 impl Term {
@@ -60,16 +60,17 @@ impl Term {
     /// The id of a call. None for `nil`, `null` and `undefined`. A binary in UTF-8 is the same id as that text in Rust or in an
     /// `Idempotency-Key`, and an integer as that number.
     pub fn id(&self) -> Option<CallId> {
-        match self {
-            Self::Integer(number) => return Some(number.into()),
-            Self::Binary(bytes) if str::from_utf8(bytes).is_ok() => {
-                return str::from_utf8(bytes).ok().map(CallId::from);
-            }
-            _ if self.is_nothing() => return None,
-            _ => {}
+        if let Self::Binary(bytes) = self
+            && let Ok(text) = str::from_utf8(bytes)
+        {
+            return Some(text.into());
         }
-        // Ids are stored, so these bytes must never change.
-        Some(("erlang", bytes_of(&sorted(self))).into())
+        match self {
+            Self::Integer(number) => Some(number.into()),
+            _ if self.is_nothing() => None,
+            // Ids are stored, so these bytes must never change.
+            _ => Some(("erlang", bytes_of(&sorted(self))).into()),
+        }
     }
 
     fn is_nothing(&self) -> bool {
@@ -89,12 +90,6 @@ fn sorted(term: &Term) -> Term {
         }
         other => other.clone(),
     }
-}
-
-fn bytes_of(term: &Term) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    codec::write_whole(term, &mut bytes);
-    bytes
 }
 
 /// The plain value of a term that a caller has sent.

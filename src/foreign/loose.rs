@@ -324,7 +324,7 @@ struct Variant<'a>(&'a str, Content<'a>);
 enum Content<'a> {
     /// The value under the name.
     Value(&'a Value),
-    /// What follows the name in a list. Nothing follows a name that stands alone.
+    /// The items after the name in a list. A name that stands alone has none.
     Items(&'a [Value]),
 }
 

@@ -102,7 +102,7 @@ impl Http {
     /// Shows your own metrics at `/metrics`, before those of the node. The door calls `text` at each request, and each further function
     /// that you give it. They return the text format of OpenMetrics or of Prometheus, from whichever crate you like.
     ///
-    /// They may block. If one fails or panics, or they take more than five seconds, the answer has the gauge
+    /// These functions may block. If one fails or panics, or they take more than five seconds, the answer has the gauge
     /// `statekeeper_own_metrics_failed` in place of your metrics.
     ///
     /// ```

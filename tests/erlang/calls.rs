@@ -1,4 +1,4 @@
-//! What calls from Erlang mean, and how they end.
+//! Calls from Erlang: their terms, their order, and their failures.
 
 use std::thread;
 

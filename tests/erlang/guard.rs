@@ -37,16 +37,17 @@ impl Peer {
         let mut peer = Self::connect(scene);
         peer.send(HELLO);
         assert_eq!(peer.receive()?, b"sok");
-        let challenge = u32::from_be_bytes(peer.receive()?[9..13].try_into().ok()?);
-        peer.send(
-            &[
-                &b"r\0\0\0\x07"[..],
-                &md5::compute(format!("{cookie}{challenge}")).0,
-            ]
-            .concat(),
-        );
+        let challenge = peer.receive()?;
+        peer.prove(cookie, &challenge);
         assert_eq!(peer.receive()?[1..], md5::compute(format!("{cookie}7")).0);
         Some(peer)
+    }
+
+    /// Answers the door's challenge, and sends 7 as our own.
+    fn prove(&mut self, cookie: &str, challenge: &[u8]) {
+        let number = u32::from_be_bytes(challenge[9..13].try_into().expect("a number"));
+        let proof = md5::compute(format!("{cookie}{number}")).0;
+        self.send(&[&b"r\0\0\0\x07"[..], &proof].concat());
     }
 
     fn send(&mut self, packet: &[u8]) {
@@ -144,14 +145,7 @@ fn silent_connections_push_out_each_other_and_nobody_else() {
         .expect("a challenge");
     let _crowd = Vec::from_iter((0..200).map(|_| Peer::connect(&scene)));
     let mut late = Peer::admitted(&scene, COOKIE).expect("it has the cookie");
-    let number = u32::from_be_bytes(challenge[9..13].try_into().expect("a number"));
-    first.send(
-        &[
-            &b"r\0\0\0\x07"[..],
-            &md5::compute(format!("{COOKIE}{number}")).0,
-        ]
-        .concat(),
-    );
+    first.prove(COOKIE, &challenge);
     assert!(first.is_closed());
     assert!(early.is_served() && late.is_served());
 }
