@@ -3,11 +3,15 @@
 //! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The folders are in the directory for
 //! temporary files (`TMPDIR`), which should be on a real disk.
 //!
-//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control] [--start]`
+//! With `--old`, the clusters without disks are of an earlier release. It takes the path that `cargo bench --bench scale --no-run` prints
+//! in a clone of that release.
+//!
+//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old PATH] [--control] [--start]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -29,11 +33,16 @@ fn main() -> ExitCode {
 }
 
 fn drive() -> Res<()> {
-    let options = Options::parse(&pairs::OPTIONS, &["--control", "--start"])?;
+    let values = [&pairs::OPTIONS[..], &["--old"]].concat();
+    let options = Options::parse(&values, &["--control", "--start"])?;
     if options.has("--start") {
         return start_of_all();
     }
-    pairs::compare(&options, [false, true].map(mode), "disks")
+    let without = Mode {
+        program: options.text("--old").map(|it| &*PathBuf::from(it).leak()),
+        ..mode(false)
+    };
+    pairs::compare(&options, [without, mode(true)], "disks")
 }
 
 fn mode(has_disk: bool) -> Mode {

@@ -1,11 +1,10 @@
 //! Runs the nodes of one cluster, which join and end while clients put load on them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::Res;
-use super::node;
 use super::process::{Process, wire_bytes};
 use super::timeline::{Window, now_us};
+use super::{Res, as_node, in_role, this};
 
 /// One client request in so many is for a player of any node; the others are for players of the client's own.
 const STRANGER_IN: u32 = 16;
@@ -31,6 +30,8 @@ pub(crate) struct Mode {
     pub(crate) has_disk: bool,
     /// Whether each node has a door for HTTP, and is watched through it.
     pub(crate) has_door: bool,
+    /// The bench that plays the nodes, if it is not this one.
+    pub(crate) program: Option<&'static Path>,
 }
 
 /// The nodes, all in one cluster.
@@ -100,9 +101,14 @@ impl Fleet {
             threads,
             has_disk,
             has_door,
+            program,
         } = self.mode;
-        let role = format!("node {name} {idle_ms} {shared} {has_disk} {has_door}");
-        let process = Process::start(node(&role, &self.dir, threads)?)?;
+        // The benches of earlier releases know the role only without these extras.
+        let mut role = format!("node {name} {idle_ms} {shared}");
+        role.extend(has_disk.then_some(" disk"));
+        role.extend(has_door.then_some(" door"));
+        let command = program.map_or_else(|| this(&role), |it| Ok(in_role(it, &role)))?;
+        let process = Process::start(as_node(command, &self.dir, threads))?;
         self.nodes.push(Running {
             name,
             process,

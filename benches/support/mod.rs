@@ -55,17 +55,21 @@ where
 
 /// The command that starts this same program in a role.
 pub(crate) fn this(role: &str) -> Res<Command> {
-    let mut command = Command::new(std::env::current_exe()?);
+    Ok(in_role(&std::env::current_exe()?, role))
+}
+
+/// The command that starts a bench in a role.
+pub(crate) fn in_role(program: &Path, role: &str) -> Command {
+    let mut command = Command::new(program);
     command.env(ROLE, role);
     // The program sets this, too.
     command.env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
-    Ok(command)
+    command
 }
 
-/// The command that starts a node of the product in that role. The node has its files in `dir`, and so finds only the nodes
+/// Completes a command whose role is a node of the product. The node has its files in `dir`, and so finds only the nodes
 /// there. Without `threads`, it has as many threads as there are processors.
-pub(crate) fn node(role: &str, dir: &Path, threads: Option<usize>) -> Res<Command> {
-    let mut command = this(role)?;
+pub(crate) fn as_node(mut command: Command, dir: &Path, threads: Option<usize>) -> Command {
     command
         .env("STATEKEEPER_DATA", dir.join("run"))
         .env("HOME", dir);
@@ -73,5 +77,5 @@ pub(crate) fn node(role: &str, dir: &Path, threads: Option<usize>) -> Res<Comman
         // Tokio reads this variable.
         command.env("TOKIO_WORKER_THREADS", threads.to_string());
     }
-    Ok(command)
+    command
 }

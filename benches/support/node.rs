@@ -43,15 +43,9 @@ type Views = Arc<Mutex<Vec<(u64, usize, bool)>>>;
 /// Plays the role of a node.
 pub(crate) async fn play(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
-        ["node", name, idle_ms, shared, has_disk, has_door] => {
-            run(
-                name,
-                idle_ms.parse()?,
-                shared.parse()?,
-                has_disk.parse()?,
-                has_door.parse()?,
-            )
-            .await
+        ["node", name, idle_ms, shared, ref extras @ ..] => {
+            let (has_disk, has_door) = (extras.contains(&"disk"), extras.contains(&"door"));
+            run(name, idle_ms.parse()?, shared.parse()?, has_disk, has_door).await
         }
         _ => Err(format!("no such role: {role}").into()),
     }
