@@ -36,6 +36,8 @@ enum Call {
     Remind(SystemTime, String, ReplyTo<()>),
     Ring(String),
     End(ReplyTo<()>),
+    /// Adds one, and casts this call to the next server, so many times more.
+    Relay(u64, ReplyTo<()>),
 }
 
 /// Defines a server type that adds numbers, with these constants.
@@ -54,6 +56,9 @@ macro_rules! counter {
             }
 
             async fn handle_call(&self, cx: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
+                if let Call::Relay(..) = call {
+                    sleep(Duration::from_millis(10)).await;
+                }
                 handle(cx, call, total)
             }
         }
@@ -83,6 +88,14 @@ fn handle<G: GenServer<Call = Call>>(cx: &Context<G>, call: Call, total: &mut u6
         Call::Ring(whom) => {
             cx.server::<G>(&whom).cast(Call::Add(1, ReplyTo::NOBODY))?;
             Ok(Answer::NONE)
+        }
+        Call::Relay(left, to) => {
+            *total += 1;
+            if let Some(left) = left.checked_sub(1) {
+                let next = cx.server::<G>(&format!("{}+", cx.key()));
+                next.cast(Call::Relay(left, ReplyTo::NOBODY))?;
+            }
+            to.reply(&())
         }
         Call::End(to) => {
             cx.delete();

@@ -14,6 +14,7 @@ mod model_ids;
 mod model_lease;
 mod model_part;
 mod model_views;
+mod model_waves;
 mod model_whole;
 mod sim;
 mod simulation;

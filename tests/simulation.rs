@@ -64,10 +64,11 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, and repeated timers. Runs with disks are slow, and the first hundred of them miss six more. The model checks find them,
+/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and the first hundred of them miss six more. The model checks find them,
 /// or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 34] = [
+const UNSEEN: [Defect; 35] = [
+    Defect::DrainsAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
     Defect::NoEpochCheckOnPut,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
@@ -14,7 +15,7 @@ use crate::protocol::types::{Epoch, Kind, NodeId};
 use crate::protocol::view::{Restored, View};
 
 use super::journal::TARGET;
-use super::messages::{Loaded, ToDisks, ToPart};
+use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
 use super::shared::Shared;
 use super::writer::Order;
 
@@ -94,6 +95,15 @@ impl Desk {
                     // The client may have given up.
                     let _ = port.send(is_on_disk);
                 }
+                return;
+            }
+            Effect::Drain => {
+                let quiet = shared.ask_all_parts(ToPart::Drain);
+                let members = Arc::clone(&shared.members);
+                tokio::spawn(async move {
+                    quiet.await;
+                    members.push(ToMembers::Disk(ToDisks::Input(Input::Drained)));
+                });
                 return;
             }
             Effect::End(ending) => return shared.ending.send_modify(|it| *it = Some(ending)),

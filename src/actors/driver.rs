@@ -56,8 +56,8 @@ pub(super) struct Driver {
     ports: Ports,
     /// The handlers that wait for a backup, by token. The part limits their number, and answers each of them.
     handlers: Slab<oneshot::Sender<()>>,
-    /// Tells a leaving node that the part has nothing left to do.
-    quiet: Option<oneshot::Sender<()>>,
+    /// Who waits until the part has nothing left to do: the node's hand-over, and one wave of a stop of all.
+    quiet: Vec<oneshot::Sender<()>>,
     listing: Option<Listing>,
     /// The cut for the disk that is under way.
     cutting: Option<Box<Job>>,
@@ -93,7 +93,7 @@ impl Driver {
             servers: Servers::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
             ports: Ports::default(),
             handlers: Slab::new(),
-            quiet: None,
+            quiet: Vec::new(),
             listing: None,
             cutting: None,
             stateless: Vec::new(),
@@ -167,11 +167,8 @@ impl Driver {
         if any {
             self.flush();
         }
-        if self.quiet.is_some()
-            && self.is_quiet()
-            && let Some(port) = self.quiet.take()
-        {
-            let _ = port.send(());
+        if !self.quiet.is_empty() && self.is_quiet() {
+            self.quiet.drain(..).for_each(|port| _ = port.send(()));
         }
         any
     }
@@ -243,7 +240,13 @@ impl Driver {
                     reply,
                 });
             }
-            ToPart::Casts { server, ver, casts } => {
+            ToPart::Casts {
+                server,
+                ver,
+                casts,
+                queued,
+            } => {
+                self.round.seen.push(queued);
                 let (key, gen_) = server.name();
                 self.step(Input::Casts {
                     key,
@@ -282,9 +285,13 @@ impl Driver {
             ToPart::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToPart::Tick => self.tick(),
             ToPart::Quiesce(port) => {
-                self.quiet = Some(port);
+                self.quiet.push(port);
                 self.handle.residents.set_open(false);
                 self.step(Input::Quiesce);
+            }
+            ToPart::Drain(port) => {
+                self.quiet.push(port);
+                self.step(Input::Mute);
             }
             ToPart::Refuse => self.step(Input::Refuse),
             ToPart::LocalServers { kind, port } => {

@@ -66,6 +66,7 @@ pub(crate) enum ToPart {
         server: Arc<Instance>,
         ver: u64,
         casts: Vec<Cast>,
+        queued: Queued,
     },
     /// A handler waits until all keepers have this version of its server.
     AwaitBackup {
@@ -106,6 +107,8 @@ pub(crate) enum ToPart {
     Tick,
     /// The part accepts no new calls, and reports when none is left.
     Quiesce(oneshot::Sender<()>),
+    /// The part rings no more timers, and reports when no call is left. It still accepts calls.
+    Drain(oneshot::Sender<()>),
     /// The part rejects the calls that have not started, since this node does not serve.
     Refuse,
     /// Lists the servers of a kind. Only one list is made at a time.

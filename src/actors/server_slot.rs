@@ -24,7 +24,7 @@ use tokio::task::AbortHandle;
 use crate::call::{self, Question};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
-use crate::protocol::engine::{Answer, Ran, Request};
+use crate::protocol::engine::{Answer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::part::{Cast, LastWords};
 
 use super::calls::{Client, Port, Reply, Wait};
@@ -128,8 +128,8 @@ impl<G: GenServer> ServerSlot<G> {
         let (server, served) = running.await;
         // None if the server was ended meanwhile.
         if let Some(Waiting { caller, .. }) = self.turns.end_wait() {
-            self.report(served.ran, served.ver, caller);
-            self.keep_casts(served.ver, served.casts);
+            let report = || self.report(served.ran, served.ver, caller);
+            self.with_casts(served.ver, served.casts, report);
             self.part.inbox.wake();
             if self.release(server, served.health) {
                 Arc::clone(&self).run();
@@ -154,13 +154,22 @@ impl<G: GenServer> ServerSlot<G> {
         }
     }
 
-    /// Has the part keep the casts of a handler until the version that it left behind is backed up. The part must have the
-    /// outcome of the call already.
-    fn keep_casts(&self, ver: u64, casts: Vec<Cast>) {
-        if !casts.is_empty() {
+    /// Calls `report`, which gives the part the outcome of a handler. Then has the part keep the casts of that handler until the version
+    /// that it left behind is backed up. They count as queued in between, so that a node which stops waits for them.
+    #[inline]
+    fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
+        let queued = (!casts.is_empty()).then(|| self.part.load.queue(REQUEST_BYTES));
+        let reported = report();
+        if let Some(queued) = queued {
             let server = Arc::clone(&self.instance);
-            self.part.inbox.push(ToPart::Casts { server, ver, casts });
+            self.part.inbox.push(ToPart::Casts {
+                server,
+                ver,
+                casts,
+                queued,
+            });
         }
+        reported
     }
 
     fn tell_served(&self, caller: Caller, ran: Ran) {
@@ -305,15 +314,14 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             casts,
         } = served;
         self.instance.set_used(self.part.now());
-        let reply = match self.answer_to_read(ran, ver) {
+        let reply = self.with_casts(ver, casts, || match self.answer_to_read(ran, ver) {
             Ok(answer) => Reply::Now(answer),
             Err(ran) => {
                 let (caller, wait) = self.caller(request, queued, client);
                 self.tell_served(caller, ran);
                 Reply::Later(wait)
             }
-        };
-        self.keep_casts(ver, casts);
+        });
         if self.release(server, health) {
             Arc::clone(&self).run_later();
         }
@@ -343,8 +351,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             };
             match self.begin(server, request) {
                 Ok((server, served)) => {
-                    self.report(served.ran, served.ver, None);
-                    self.keep_casts(served.ver, served.casts);
+                    let report = || self.report(served.ran, served.ver, None);
+                    self.with_casts(served.ver, served.casts, report);
                     self.release(server, served.health);
                 }
                 Err(running) => return self.go_on(running, None),

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::call::Calls;
 use crate::config::Config;
@@ -252,6 +252,24 @@ impl Shared {
     /// Pushes an item into the inbox of every part of the key space.
     pub(crate) fn for_all_parts(&self, mut item: impl FnMut() -> ToPart) {
         self.parts.iter().for_each(|part| part.inbox.push(item()));
+    }
+
+    /// Sends each part an item with a port. The future waits until all have answered, or have ended.
+    pub(crate) fn ask_all_parts(
+        &self,
+        item: fn(oneshot::Sender<()>) -> ToPart,
+    ) -> impl Future<Output = ()> + use<> {
+        let mut answers = Vec::new();
+        self.for_all_parts(|| {
+            let (port, answer) = oneshot::channel();
+            answers.push(answer);
+            item(port)
+        });
+        async {
+            for answer in answers {
+                let _ = answer.await;
+            }
+        }
     }
 }
 

@@ -240,18 +240,8 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !timeout(suspicion, answered).await.unwrap_or(false) {
         return Err(Failure::NotHandedOver);
     }
-    let mut quiet = Vec::new();
-    shared.for_all_parts(|| {
-        let (port, answer) = oneshot::channel();
-        quiet.push(answer);
-        ToPart::Quiesce(port)
-    });
-    let all = async {
-        for part in quiet {
-            let _ = part.await;
-        }
-    };
-    if timeout(QUIET_MAX, all).await.is_err() {
+    let quiet = shared.ask_all_parts(ToPart::Quiesce);
+    if timeout(QUIET_MAX, quiet).await.is_err() {
         warn!(node = %shared.name, "some requests were still open after {QUIET_MAX:?}");
     }
     if !has_members {

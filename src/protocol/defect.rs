@@ -180,6 +180,8 @@ defects! {
     AnswersFirst,
     /// Survivors that are no majority go on without the folders of the others.
     SurvivorsGoOn,
+    /// In a stop of all, a node begins its next wave without waiting for the others.
+    DrainsAlone,
     /// Votes do not wait until the promises to the evicted ran out.
     NoWait,
     /// The members of a view get no fresh promise when it is installed.
@@ -280,7 +282,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 85);
+        assert_eq!(Defect::ALL.len(), 86);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -20,6 +20,7 @@
 //! | When may old files go? | `rewrite` |
 //! | When is an answer on disk? | `sure` |
 //! | When do all members stop together? | `stop` |
+//! | When have their last casts arrived? | `waves` |
 //! | Whose records count, who is missing, and is something lost? | `roll` |
 
 mod cuts;
@@ -34,6 +35,7 @@ mod stop;
 mod sure;
 #[cfg(test)]
 mod tests;
+mod waves;
 
 use super::defect::{Defect, Planted};
 use super::types::{Epoch, Millis, NodeId};
@@ -50,6 +52,7 @@ pub use note::{Folder, Found, Note, Seat};
 pub use progress::Progress;
 pub use rewrite::Rewrite;
 pub use roll::{Absence, Roll};
+pub use waves::{CHAIN_MAX, Step, Waves};
 
 /// The longest time between two calls of [`Disks::drive`] on a node with a folder.
 pub const PACE: Millis = Millis(200);
@@ -133,6 +136,7 @@ impl Disks {
             (Input::Read(_) | Input::Written(_) | Input::NotWritten, None) => {}
             (Input::Sure { since }, _) => self.sure.begin(since),
             (Input::Stopping, _) => self.stop.begin(now),
+            (Input::Drained, _) => self.stop.on_drained(),
             (Input::StopAll, _) => self.stop.order(),
         }
     }
@@ -153,7 +157,8 @@ impl Disks {
             rounds.on_ordered();
         }
         let is_given_up = self.cuts.as_ref().is_some_and(Cuts::is_given_up);
-        self.stop.drive(now, view, is_given_up, rounds, out);
+        self.stop
+            .drive(now, view, is_given_up, rounds, planted, out);
         if self
             .unknown
             .is_some_and(|epoch| self.all(now, |it| it.noted >= epoch))
@@ -265,6 +270,7 @@ impl Disks {
         Progress {
             is_stopping: self.stop.is_stopping(),
             stops_all: self.stop.is_ordered(),
+            wave: self.stop.wave(),
             ..of_disk.unwrap_or_default()
         }
     }

@@ -179,6 +179,7 @@
 //! - **Rewrite** (`disks/rewrite.rs`). Old files go when all records were written once more, and all that the disk had to keep may go.
 //! - **Sure answers** (`disks/sure.rs`). An answer is on disk when a round that began after it is answered.
 //! - **Stop of all** (`disks/stop.rs`). Members that are all told to stop hand nothing over, and write their last cuts.
+//! - **Waves** (`disks/waves.rs`). Before they stop, they wait for their open casts, again and again, so that chains of casts arrive.
 //! - **Roll** (`disks/roll.rs`). The notes of the folders say whose records count, who is missing, and whether something may be lost.
 //! - **Restore** (`members/restore.rs`). After a stop of all, and in the place of a possible loss, a view *waits* for the folders. The
 //!   next one goes on from all of them at once, in an epoch beyond any that a client can have seen.

@@ -192,6 +192,7 @@ impl Part {
             }
             Input::Refuse => self.step(leased, engine::Input::Refuse),
             Input::Quiesce => self.step(leased, engine::Input::Quiesce),
+            Input::Mute => self.ringer.mute(),
 
             Input::Tick { now_ms } => self.tick(leased, now_ms),
             Input::Heal => self.step(leased, engine::Input::Heal),

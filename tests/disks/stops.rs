@@ -1,14 +1,14 @@
 //! Planned stops: of all nodes at once, and of one after the other.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use statekeeper::testing::Cluster;
 use statekeeper::{DiskError, Node, Stopped};
 
 use super::{
-    Counter, Res, add_to_all, cut_power_and_start, is_node, records_in, three_with_data, until,
-    with_disk,
+    Call, Counter, Res, add, add_to_all, cut_power_and_start, is_node, records_in, server,
+    three_with_data, until, with_disk,
 };
 use crate::support::PATIENCE;
 
@@ -48,6 +48,27 @@ async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
     try_join_all((0..3).map(async |node| cluster.node(node).leave().await)).await?;
     cluster.power_on().await?;
     add_to_all::<Counter>(&cluster.node(0), 0, 1).await
+}
+
+#[tokio::test]
+async fn a_chain_of_casts_arrives_before_all_nodes_stop() -> Res {
+    const CASTS: u64 = 16;
+    let cluster = Cluster::start(3, with_disk).await?;
+    // On a busy machine a stop may take so long that the nodes wait for no cast any more.
+    for first in ["a", "b", "c", "d", "e"] {
+        let server = server::<Counter>(&cluster.node(0), first);
+        server.call(|to| Call::Relay(CASTS, to)).await?;
+        let began = Instant::now();
+        try_join_all((0..3).map(async |node| cluster.node(node).leave().await)).await?;
+        let was_in_time = began.elapsed() < Duration::from_secs(3);
+        cluster.power_on().await?;
+        if was_in_time {
+            let last = first.to_owned() + &"+".repeat(CASTS as usize);
+            assert_eq!(add(&cluster.node(1).server::<Counter>(&last), 0).await?, 1);
+            return Ok(());
+        }
+    }
+    Err("each stop has waited for as long as it may".into())
 }
 
 #[tokio::test]

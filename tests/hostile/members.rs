@@ -310,6 +310,7 @@ fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
         asks: near(1),
         hurries: near(1),
         answers: near(1),
+        wave: near(1) as u8,
         is_given_up: dice.percent(30),
         is_stopping: dice.percent(30),
         stops_all: false,

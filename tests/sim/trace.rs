@@ -48,6 +48,7 @@ pub fn input(input: &Input) -> Option<String> {
         | Input::NotSent(_)
         | Input::Calm(_)
         | Input::Leased
+        | Input::Mute
         | Input::Quiesce => format!("{input:?}"),
     })
 }

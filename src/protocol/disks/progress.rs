@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::protocol::growing;
 use crate::protocol::types::{Epoch, Millis};
 
 /// How far the disk of a member is, and what the member wants of the receiver's disk.
@@ -35,4 +36,7 @@ pub struct Progress {
     pub is_stopping: bool,
     /// Whether all members are to stop.
     pub stops_all: bool,
+    /// The [wave](super::Waves) of a sender that is stopping. Releases up to 0.2.6 have none, and send 0.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub wave: u8,
 }

@@ -29,6 +29,8 @@ struct Three {
     cuts: [Option<Box<Cut>>; 3],
     /// The nodes whose disks take nothing.
     hanging: Vec<usize>,
+    /// The nodes that always have an open cast.
+    casting: Vec<usize>,
     /// The other effects of each node.
     effects: [Vec<Effect>; 3],
 }
@@ -43,6 +45,7 @@ impl Three {
             nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(folder(it)), Planted::NONE))),
             cuts: Default::default(),
             hanging: Vec::new(),
+            casting: Vec::new(),
             effects: Default::default(),
         };
         three.install(view(2, &[0, 1, 2]));
@@ -81,6 +84,7 @@ impl Three {
         for effect in out {
             match effect {
                 Effect::Cut(cut) => assert_eq!(self.cuts[node].replace(cut), None, "one at a time"),
+                Effect::Drain if !self.casting.contains(&node) => self.give(node, Input::Drained),
                 other => self.effects[node].push(other),
             }
         }
@@ -176,7 +180,7 @@ fn members_stop_together_if_all_are_told_within_a_second() {
         three.pass(pause);
         three.give(1, Input::Stopping);
         three.give(2, Input::Stopping);
-        three.pass(Millis(300));
+        three.pass(Millis(2_200));
         three.effects[0].first().cloned()
     };
     assert_eq!(
@@ -187,6 +191,38 @@ fn members_stop_together_if_all_are_told_within_a_second() {
         ending_of_first(Millis(1_500)),
         Some(Effect::End(Ending::HandsOver))
     );
+}
+
+#[test]
+fn members_wait_for_an_open_cast_but_not_for_ever() {
+    let mut three = Three::new();
+    three.casting = vec![2];
+    (0..3).for_each(|node| three.give(node, Input::Stopping));
+    three.pass(Millis(2_900));
+    assert_eq!(three.effects, [vec![], vec![], vec![Effect::Drain]]);
+    three.pass(Millis(100));
+    for effects in &three.effects {
+        assert_eq!(effects.last(), Some(&Effect::End(Ending::Together)));
+    }
+}
+
+#[test]
+fn nobody_waits_for_the_waves_of_a_release_that_has_none() {
+    let mut three = Three::new();
+    let (now, view) = (three.now, three.view.clone());
+    let old = Progress {
+        serial: u64::MAX,
+        is_stopping: true,
+        ..Progress::default()
+    };
+    let (node, mut out) = (&mut three.nodes[0], Vec::new());
+    (1..3).for_each(|other| node.hear(now, &id(other), old));
+    node.handle(now, Input::Stopping);
+    for _ in 0..2 * CHAIN_MAX {
+        node.drive(now, &view, &mut out);
+        node.handle(now, Input::Drained);
+    }
+    assert_eq!(out.last(), Some(&Effect::End(Ending::Together)));
 }
 
 #[test]

@@ -125,6 +125,8 @@ pub enum Input {
     Refuse,
     /// The node is about to leave. The part takes no new requests from outside.
     Quiesce,
+    /// All members are about to stop. The part rings no more timers: they ring after the next start.
+    Mute,
 
     /// [`TICK_MS`](super::TICK_MS) have passed. `now_ms` is the time since 1970, for the timers of servers.
     Tick { now_ms: u64 },

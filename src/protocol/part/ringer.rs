@@ -20,11 +20,15 @@ pub(super) struct Ringer {
     open: BTreeMap<u64, (Key, u32)>,
     /// How many tokens were used.
     used: u64,
+    is_muted: bool,
 }
 
 impl Ringer {
     /// Calls the servers whose time has come, and whose home this node is.
     pub(super) fn ring(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
+        if self.is_muted {
+            return;
+        }
         for due in engine.due_timers(now_ms) {
             let key = due.key.clone();
             let request = requests::timer(engine.time_of(&key, now_ms), now_ms);
@@ -37,6 +41,11 @@ impl Ringer {
                 engine.ask_suspect(token, due, request, out);
             }
         }
+    }
+
+    /// Rings no more timers.
+    pub(super) fn mute(&mut self) {
+        self.is_muted = true;
     }
 
     /// Notes an answer. Returns whether it is for a call of the part's own, so that no client waits for it.
@@ -87,6 +96,13 @@ mod tests {
         assert_eq!(pair.tick(), []);
         let (key, request) = (pair.key.clone(), requests::timer(500, 500));
         assert_eq!(pair.step(DUE), [Effect::Cast(Cast { key, request })]);
+    }
+
+    #[test]
+    fn a_muted_part_rings_no_timer() {
+        let mut pair = timed();
+        assert_eq!(pair.step(Input::Mute), []);
+        assert_eq!(pair.step(DUE), []);
     }
 
     #[test]

@@ -105,6 +105,7 @@ fn progress() -> Progress {
         answers: 7,
         is_stopping: false,
         stops_all: true,
+        wave: 0,
     }
 }
 
@@ -434,6 +435,21 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 pong: None,
                 can_wait: false,
                 disk: Some(Box::new(progress())),
+            },
+        ),
+        (
+            "Ping: in a wave",
+            members::Msg::Ping {
+                epoch,
+                sent,
+                unheard: Vec::new(),
+                pong: None,
+                can_wait: false,
+                disk: Some(Box::new(Progress {
+                    is_stopping: true,
+                    wave: 3,
+                    ..progress()
+                })),
             },
         ),
         ("Pong", members::Msg::Pong(pong)),

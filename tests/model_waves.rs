@@ -1,0 +1,168 @@
+//! A stop of all, model-checked: no node stops while a cast is open that belongs to a chain of [`CHAIN_MAX`] casts at most.
+//!
+//! The [`Waves`] are the real ones. The chain begins with a timer, which may ring on any node that has not drained yet. That is later than
+//! any call of a client. Each handler runs on any node, and pings arrive however late.
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::disks::{CHAIN_MAX, Step, Waves};
+use stateright::{Checker, Model, Property};
+
+use crate::support::depth::at_depth;
+
+const ARRIVES: &str = "no node stops while a cast is open";
+const STOPS: &str = "all nodes stop";
+const WHOLE: &str = "the chain arrives whole";
+
+struct Config {
+    nodes: usize,
+    /// How many casts follow the call of the timer.
+    chain: u8,
+    planted: Planted,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Node {
+    waves: Waves,
+    step: Option<Step>,
+    /// The wave that it has heard of each node.
+    heard: Vec<u8>,
+    rings: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Chain {
+    NotBegun,
+    /// A call is open at that node, and so many casts will follow it.
+    Open {
+        at: usize,
+        left: u8,
+    },
+    Ended,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Action {
+    Ring(usize),
+    /// The handler of the open call runs on that node.
+    Handle(usize),
+    Drained(usize),
+    /// The first node hears the wave of the second one.
+    Hear(usize, usize),
+}
+
+type State = (Vec<Node>, Chain);
+
+impl Config {
+    fn drive(&self, nodes: &mut [Node], me: usize) {
+        let node = &mut nodes[me];
+        let others = (0..self.nodes).filter(|it| *it != me);
+        let step = node
+            .waves
+            .step(others.map(|it| node.heard[it]), self.planted);
+        node.step = step.or(node.step);
+        node.rings &= step.is_none();
+    }
+}
+
+impl Model for Config {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let node = Node {
+            waves: Waves::FIRST,
+            step: None,
+            heard: vec![0; self.nodes],
+            rings: true,
+        };
+        vec![(vec![node; self.nodes], Chain::NotBegun)]
+    }
+
+    fn actions(&self, (nodes, chain): &State, actions: &mut Vec<Action>) {
+        for (me, node) in nodes.iter().enumerate() {
+            match chain {
+                Chain::NotBegun if node.rings => actions.push(Action::Ring(me)),
+                Chain::Open { .. } => actions.push(Action::Handle(me)),
+                Chain::NotBegun | Chain::Ended => {}
+            }
+            let has_open = matches!(chain, Chain::Open { at, .. } if *at == me);
+            if node.step == Some(Step::Drain) && !has_open {
+                actions.push(Action::Drained(me));
+            }
+            let has_news = |it: &usize| *it != me && node.heard[*it] < nodes[*it].waves.wave();
+            let with_news = (0..self.nodes).filter(has_news);
+            actions.extend(with_news.map(|from| Action::Hear(me, from)));
+        }
+    }
+
+    fn next_state(&self, before: &State, action: Action) -> Option<State> {
+        let (mut nodes, mut chain) = before.clone();
+        match (action, chain) {
+            (Action::Ring(at), _) => {
+                let left = self.chain;
+                chain = Chain::Open { at, left };
+            }
+            (
+                Action::Handle(at),
+                Chain::Open {
+                    left: left @ 1.., ..
+                },
+            ) => {
+                chain = Chain::Open { at, left: left - 1 };
+            }
+            (Action::Handle(_), _) => chain = Chain::Ended,
+            (Action::Drained(me), _) => {
+                nodes[me].waves.on_drained();
+                nodes[me].step = None;
+                self.drive(&mut nodes, me);
+            }
+            (Action::Hear(me, from), _) => {
+                nodes[me].heard[from] += 1;
+                self.drive(&mut nodes, me);
+            }
+        }
+        Some((nodes, chain))
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        fn has_stopped(node: &Node) -> bool {
+            node.step == Some(Step::Stop)
+        }
+        vec![
+            Property::always(ARRIVES, |_, (nodes, chain): &State| {
+                !matches!(chain, Chain::Open { .. }) || !nodes.iter().any(has_stopped)
+            }),
+            Property::eventually(STOPS, |_, (nodes, _): &State| nodes.iter().all(has_stopped)),
+            Property::sometimes(WHOLE, |_, (_, chain): &State| *chain == Chain::Ended),
+        ]
+    }
+}
+
+fn check(nodes: usize, chain: u8, planted: Planted) -> impl Checker<Config> {
+    let config = Config {
+        nodes,
+        chain,
+        planted,
+    };
+    config.checker().spawn_bfs().join()
+}
+
+#[test]
+fn a_chain_of_casts_arrives_before_any_node_stops() {
+    let (nodes, states) = at_depth((2, 3_306), (3, 132_660), (3, 132_660));
+    let checked = check(nodes, CHAIN_MAX, Planted::NONE);
+    checked.assert_properties();
+    assert_eq!(checked.unique_state_count(), states);
+}
+
+#[test]
+fn a_longer_chain_may_be_cut() {
+    check(2, CHAIN_MAX + 1, Planted::NONE).assert_any_discovery(ARRIVES);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_node_that_drains_without_the_others_misses_their_casts() {
+    use statekeeper::protocol::defect::Defect;
+    check(2, 1, Defect::DrainsAlone.into()).assert_any_discovery(ARRIVES);
+}
