@@ -582,6 +582,8 @@ impl MembersActor {
                 unlinked::end_wait(me, name.as_str());
             }
         }
+        let brief = waits.iter().filter(|_| s.machine.waits_run_out());
+        unlinked::note_brief(me, brief.map(|(name, _)| name.to_string()).collect());
         for (name, wait) in waits {
             unlinked::note_wait(me, name.as_str(), why_of(wait));
         }

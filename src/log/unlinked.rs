@@ -16,6 +16,9 @@ const NODES_MAX: usize = 1024;
 /// By the node that was dialled, and by the one that dialled it.
 static REASONS: Mutex<Reasons> = Mutex::new(BTreeMap::new());
 
+/// For each node of this process, the nodes for which it waits for a minute at most.
+static BRIEF: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
+
 type Reasons = BTreeMap<String, BTreeMap<String, Reason>>;
 
 /// Why a node was dialled in vain.
@@ -218,6 +221,14 @@ pub(crate) fn note_wait(node: &str, peer: &str, why: Why) {
     }
 }
 
+/// Notes for which nodes `node` waits for a minute at most.
+pub(crate) fn note_brief(node: &str, peers: Vec<String>) {
+    match peers.is_empty() {
+        true => lock(&BRIEF).remove(node),
+        false => lock(&BRIEF).insert(node.to_owned(), peers),
+    };
+}
+
 /// Drops the reason of [`note_wait`].
 pub(crate) fn end_wait(node: &str, peer: &str) {
     let is_wait = |why: Why| why.is_linked() || why == Why::HasFolder;
@@ -237,6 +248,7 @@ pub(crate) fn clear(node: &str, peer: &str) {
 
 /// Drops all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
+    note_brief(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
         of_peer.remove(node);
         !of_peer.is_empty()
@@ -274,10 +286,11 @@ pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String>
     let known = groups.filter_map(|group| Some((group.why.clone()?, group)));
     let line = |(why, group): (Why, Group<'_>)| {
         format!(
-            "{}{}: {}",
+            "{}{}: {}{}",
             if why.is_linked() { "" } else { "no link to " },
             group.names.join(", "),
-            why.fact(&group.addrs.join(", "))
+            why.fact(&group.addrs.join(", ")),
+            group.end()
         )
     };
     known.map(line).collect()
@@ -324,8 +337,19 @@ impl Group<'_> {
         };
         // A service has no shell of its own, so the text says where there is one.
         format!(
-            "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good"
+            "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good{}",
+            self.end()
         )
+    }
+
+    /// The last words of a text about these nodes: whether the wait for them ends by itself.
+    fn end(&self) -> &'static str {
+        let brief = lock(&BRIEF);
+        let is_brief = |name: &&str| brief.values().flatten().any(|peer| peer == name);
+        match self.names.iter().all(is_brief) {
+            true => "; this wait ends by itself within a minute",
+            false => "",
+        }
     }
 }
 

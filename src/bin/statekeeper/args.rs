@@ -16,7 +16,7 @@ use crate::erlang;
 use crate::itself;
 use crate::pasted::{self, is_blank};
 use crate::usage::{USAGES, notes, short_program, usage};
-use crate::values::{address, milliseconds, number};
+use crate::values::{address, bytes, milliseconds, number};
 use crate::web::options::Options;
 
 /// The one argument of a guardian, which nodes start by themselves.
@@ -171,10 +171,10 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "remsh")]
     pub(crate) keep: bool,
 
-    /// How many bytes the records on disk may take, at least 1 MiB; at this limit the node goes on without its disk, and says so
+    /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit the node goes on without its disk, and says so
     /// [default: 32 GiB]
     #[arg(long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
-        value_parser = |text: &str| number::<u64>(text, 1 << 20..=u64::MAX))]
+        value_parser = |text: &str| bytes::<u64>(text, 1))]
     pub(crate) disk_max: Option<u64>,
 
     /// Answer rewards and deletions only when they are on disk, so that no power cut takes them back; each waits for a sync of all disks
@@ -281,7 +281,7 @@ pub(crate) struct Args {
     /// is refused: 'overloaded, try again'. In a container, the default is at most an eighth of its memory
     #[arg(long, value_name = "BYTES", env = "STATEKEEPER_WAITING_BYTES", hide_env_values = true,
           default_value_t = Config::new("").waiting_bytes_max,
-          value_parser = |text: &str| number::<usize>(text, WAITING_BYTES_MIN as u64..=u64::MAX))]
+          value_parser = |text: &str| bytes::<usize>(text, WAITING_BYTES_MIN as u64 >> 20))]
     pub(crate) waiting_bytes: usize,
 
     /// For the nodes of --cluster: end when standard input does, so that none outlives its parent
@@ -663,6 +663,8 @@ mod tests {
         for (line, wanted) in [
             ("a --backups two", "give a number from 1 to 7"),
             ("a --threads 1.", "give a number from 1 to 1024"),
+            ("a --disk-max 500kB", "give at least 1MiB"),
+            ("a --waiting-bytes 63M", "give at least 64MiB"),
             ("a --awake-max 3", "give a number, at least 4"),
             ("a --idle 5m", "give a number of milliseconds, at least 0"),
             ("a --lease 0", "give a number of milliseconds, at least 1"),

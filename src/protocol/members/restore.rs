@@ -162,6 +162,11 @@ impl Restore {
         roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll))
     }
 
+    /// Whether [`give_up`](Self::give_up) will end the wait for folders, if nothing changes.
+    pub(super) fn runs_out(&self) -> bool {
+        self.enough_since.is_some()
+    }
+
     /// Whether only an operator can end the wait of the view, or the return of members that were lost while others ran.
     pub(super) fn refuses(&self, folders: Folders<'_>) -> bool {
         let refuses = |roll: Roll<'_>| {

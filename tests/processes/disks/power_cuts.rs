@@ -9,6 +9,8 @@ use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
 use crate::support::{wait_for, wait_until};
 
+const BY_ITSELF: &str = "this wait ends by itself";
+
 const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 #[test]
@@ -235,6 +237,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
         looks += 1;
         looks == 100
     });
+    assert!(!a.ask("points nobody").contains(BY_ITSELF));
     stage.start(&["d", "e"]);
     stage.cluster.wait_serving();
     stage.check("a");
@@ -261,6 +264,10 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
             .find(|text| text.starts_with("forget a"))
             .map(str::to_owned)
     });
+    wait_until("the error says that the wait ends", || {
+        eval("points nobody").stderr.contains(BY_ITSELF)
+    });
+    stage.wait_logged("b", BY_ITSELF);
     let done = eval(&forget);
     assert_eq!(done.code, Some(0), "{done:?}");
     stage.check_all();

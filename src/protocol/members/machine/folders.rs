@@ -27,6 +27,11 @@ impl Members {
         waits
     }
 
+    /// Whether the [waits](Self::waits) for absent folders end by themselves, within a minute.
+    pub fn waits_run_out(&self) -> bool {
+        self.restore.runs_out()
+    }
+
     /// The note for the next cut. None unless the folder follows the memory of this life.
     pub fn note(&self) -> Option<&Note> {
         self.disks
