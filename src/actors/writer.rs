@@ -228,7 +228,7 @@ impl Thread {
     /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
     fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
         let written = self.try_cut(cut);
-        if !matches!(written, Ok(None)) {
+        if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
             self.store.note_refusal(written.is_err());
         }
         written
@@ -236,6 +236,10 @@ impl Thread {
 
     fn try_cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
         self.play_faults()?;
+        if self.store.look_at_files()? {
+            let dir = self.store.place().dir().display();
+            warn!(target: TARGET, node = %self.node, "files were removed from {dir} while this node ran: it writes all its records again");
+        }
         self.clear()?;
         self.write_unwritten()?;
         self.lacks_records |= self.store.has_lost() || cut.note.off_disk != self.note.off_disk;
@@ -343,6 +347,9 @@ impl Thread {
             Err(Error::AtLimit(_)) => {
                 "restart this node, with a higher limit if its servers take more than half of this one"
             }
+            Err(Error::Replaced(_)) => {
+                "put the folder back, or move the other one away; to restore a backup, stop all nodes first"
+            }
             _ => "the disk catches up when it can",
         };
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
@@ -390,7 +397,7 @@ impl Thread {
     fn set_aside(&mut self) -> Result<(), Error> {
         if let Some(aside) = self.store.clear(self.note.changes > 0)? {
             let aside = aside.display();
-            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays");
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and no node tells of a possible loss");
         }
         Ok(())
     }

@@ -19,6 +19,9 @@ pub(crate) enum Error {
     /// Another node has opened the folder.
     #[error("another node uses {}", .0.display())]
     Locked(PathBuf),
+    /// The folder is not the one that this node has opened.
+    #[error("{} was replaced while this node ran", .0.display())]
+    Replaced(PathBuf),
     /// A later release wrote the file. Nothing was changed.
     #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
     Later { path: PathBuf, format: u32 },

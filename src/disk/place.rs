@@ -10,9 +10,9 @@
 //! the one that was written last: the others may be of nodes that have left the cluster, which would wait for the folders of its members.
 
 use std::cmp::Reverse;
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -22,8 +22,10 @@ use crate::protocol::types::{FolderId, NodeName};
 
 const TITLE: &str = "statekeeper folder, format ";
 
-/// The directory of the store, in a folder.
+/// The names in a folder: the directory of the store, the [`Label`], and the file that a node locks.
 const RECORDS: &str = "records";
+const LABEL: &str = "folder";
+const LOCK: &str = "lock";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
@@ -39,9 +41,9 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(crate) struct Place {
     dir: PathBuf,
-    id: FolderId,
+    label: Label,
     /// The system unlocks it when the process ends, however it ends.
-    _lock: File,
+    lock: File,
 }
 
 impl Place {
@@ -78,11 +80,31 @@ impl Place {
     }
 
     pub(crate) fn id(&self) -> FolderId {
-        self.id
+        self.label.id
     }
 
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Makes the folder again, with its id, if somebody has removed it.
+    ///
+    /// # Errors
+    /// Another folder is in its place, or the system refuses.
+    pub(super) fn keep(&mut self) -> Result<(), Error> {
+        let path = self.dir.join(LOCK);
+        match fs::metadata(&path) {
+            Ok(found) if is_file_of(&found, &self.lock) => {}
+            Ok(_) => return Err(Error::Replaced(self.dir.clone())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.lock = take_lock(&self.dir, 1)?;
+            }
+            Err(error) => return Err(at("read", &path)(error)),
+        }
+        match self.dir.join(LABEL).is_file() {
+            true => Ok(()),
+            false => self.label.write(&self.dir),
+        }
     }
 
     /// The directory of the store.
@@ -134,18 +156,7 @@ impl Place {
     fn lock(dir: &Path, node: &NodeName, tries: u32) -> Result<Self, Error> {
         // A later release may lock in another way, so this comes first.
         Label::read(dir)?;
-        create(dir)?;
-        let path = dir.join("lock");
-        let lock = private_file().truncate(false).open(&path);
-        let lock = lock.map_err(at("write", &path))?;
-        for left in (0..tries).rev() {
-            match lock.try_lock() {
-                Ok(()) => break,
-                Err(TryLockError::WouldBlock) if left > 0 => std::thread::sleep(LOCK_PAUSE),
-                Err(TryLockError::WouldBlock) => return Err(Error::Locked(dir.to_owned())),
-                Err(TryLockError::Error(error)) => return Err(at("lock", &path)(error)),
-            }
-        }
+        let lock = take_lock(dir, tries)?;
         let before = Label::read(dir)?;
         let label = Label {
             id: before.as_ref().map_or(FolderId(rand::random()), |it| it.id),
@@ -159,8 +170,8 @@ impl Place {
         }
         Ok(Self {
             dir: dir.to_owned(),
-            id: label.id,
-            _lock: lock,
+            label,
+            lock,
         })
     }
 }
@@ -176,7 +187,7 @@ struct Label {
 impl Label {
     /// None if there is no such file, or it is damaged. The folder then gets a new id, and counts as another one.
     fn read(dir: &Path) -> Result<Option<Self>, Error> {
-        let path = dir.join("folder");
+        let path = dir.join(LABEL);
         if !path.is_file() {
             return Ok(None);
         }
@@ -194,7 +205,7 @@ impl Label {
     }
 
     fn write(&self, dir: &Path) -> Result<(), Error> {
-        let (path, new) = (dir.join("folder"), dir.join("folder.new"));
+        let (path, new) = (dir.join(LABEL), dir.join("folder.new"));
         let text = format!("{TITLE}1\nid {:016x}\nnode {}\n", self.id.0, self.node);
         let write = || {
             let mut file = private_file().truncate(true).open(&new)?;
@@ -205,6 +216,29 @@ impl Label {
         };
         write().map_err(at("write", &path))
     }
+}
+
+/// Locks a folder, and creates it if there is none.
+fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
+    create(dir)?;
+    let path = dir.join(LOCK);
+    let lock = private_file().truncate(false).open(&path);
+    let lock = lock.map_err(at("write", &path))?;
+    for left in (0..tries).rev() {
+        match lock.try_lock() {
+            Ok(()) => break,
+            Err(TryLockError::WouldBlock) if left > 0 => std::thread::sleep(LOCK_PAUSE),
+            Err(TryLockError::WouldBlock) => return Err(Error::Locked(dir.to_owned())),
+            Err(TryLockError::Error(error)) => return Err(at("lock", &path)(error)),
+        }
+    }
+    Ok(lock)
+}
+
+/// Whether a path leads to the file that is open.
+pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
+    let id = |it: &Metadata| (it.dev(), it.ino());
+    open.metadata().is_ok_and(|open| id(&open) == id(found))
 }
 
 /// The options for a file that is created if it is missing, and that only this user can read.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::batch::{Batch, Entry};
 use super::error::{Error, at};
 use super::file::{self, FRAME_LEN, HEAD_LEN, Head, Stamp};
-use super::place::{Place, private_file, sync_dir};
+use super::place::{Place, is_file_of, private_file, sync_dir};
 use super::room::Limit;
 use crate::clock;
 use read::Files;
@@ -110,6 +110,30 @@ impl Store {
         (self.files, self.has_refused) = (Files::none(), false);
         (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
         Ok(aside)
+    }
+
+    /// Looks whether the files are still there: the system goes on writing to one that somebody has removed. If not, it sets the rest
+    /// aside, and the store [has lost](Self::has_lost) all. Returns whether that was so.
+    pub(crate) fn look_at_files(&mut self) -> Result<bool, Error> {
+        self.place.keep()?;
+        for number in self.files.first..self.files.next() {
+            let path = read::path(&self.dir, number);
+            let open = self
+                .open
+                .as_ref()
+                .filter(|_| self.files.last() == Some(number));
+            let is_there = match fs::metadata(&path) {
+                Ok(found) => open.is_none_or(|open| is_file_of(&found, open)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+                Err(error) => return Err(at("read", &path)(error)),
+            };
+            if !is_there {
+                self.clear(true)?;
+                self.lose();
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Appends a batch.

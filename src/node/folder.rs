@@ -105,7 +105,7 @@ fn refused(error: Error) -> StartError {
         Error::Damaged(_) => {
             "nothing was changed; put a copy of the folder in its place, or move the folder away to begin empty"
         }
-        Error::Io { .. } | Error::AtLimit(_) | Error::Crowded(_) => {
+        Error::Io { .. } | Error::Replaced(_) | Error::AtLimit(_) | Error::Crowded(_) => {
             "let this user read and write there, or name another data directory (--data)"
         }
     };

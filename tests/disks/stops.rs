@@ -26,6 +26,22 @@ async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
 }
 
 #[tokio::test]
+async fn folders_that_are_removed_while_their_nodes_run_are_written_again() -> Res {
+    let (cluster, data) = three_with_data(with_disk).await?;
+    let removed = ["", "/records", "/records/0000000001.records"];
+    add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
+    cluster.node(0).wait_safe(PATIENCE).await?;
+    for (node, what) in removed.iter().enumerate() {
+        let path = data.join(format!("node{node}.disk{what}"));
+        std::fs::rename(path, data.join(format!("removed{node}")))?;
+    }
+    cluster.node(0).stop_all().await?;
+    cluster.power_on().await?;
+    assert_eq!(cluster.node(0).view().possible_loss, []);
+    add_to_all::<Counter>(&cluster.node(0), 0, 1).await
+}
+
+#[tokio::test]
 async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match is_node(&config, 2) {
         true => Node::builder(config).register(Counter),

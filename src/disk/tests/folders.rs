@@ -160,3 +160,18 @@ fn a_store_that_is_emptied_leaves_no_records_and_keeps_its_folder() -> Result<()
     assert_eq!((store.place().id(), all), (id, records(&[("b", "1")])));
     Ok(())
 }
+
+#[test]
+fn a_folder_that_is_replaced_while_it_is_open_is_left_as_it_is() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, away) = (NodeName::new("a@h"), data.path().join("away"));
+    let mut place = Place::take(data.path(), &node).unwrap();
+    fs::rename(place.dir(), &away).unwrap();
+    let other = Place::take(data.path(), &node).unwrap().id();
+    assert!(matches!(place.keep(), Err(Error::Replaced(_))));
+    assert_eq!(Place::take(data.path(), &node).unwrap().id(), other);
+
+    fs::remove_dir_all(place.dir()).unwrap();
+    fs::rename(&away, place.dir()).unwrap();
+    place.keep().unwrap();
+}
