@@ -30,6 +30,8 @@ use crate::usage::program;
 const LISTEN_MAX: Duration = Duration::from_secs(20);
 /// How long the joined nodes may take until they serve.
 const SERVE_MAX: Duration = Duration::from_secs(30);
+/// After this time it is worth asking for whom they wait.
+const USUAL_START: Duration = Duration::from_secs(2);
 /// How long a tied child may take to leave.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
 /// How long this process waits for a child's end: a little longer than [`LEAVE_MAX`].
@@ -121,9 +123,22 @@ impl Children {
         let is_whole = |view: &ViewInfo| {
             view.status == Status::Serving && view.members.len() == usize::from(count)
         };
-        if timeout(SERVE_MAX, node.wait_for(is_whole)).await.is_err() {
-            let view = render::lines(&node.view()).join(", ");
-            bail!("the cluster does not serve after {SERVE_MAX:?}: {view}");
+        let deadline = Instant::now() + SERVE_MAX;
+        while timeout(USUAL_START, node.wait_for(is_whole)).await.is_err() {
+            let view = node.view();
+            let is_awaited = |number: &u8| {
+                let mut awaited = view.waiting_for.iter();
+                awaited.any(|it| it.short() == name(*number))
+            };
+            if let Some(last) = (count + 1..u8::MAX).rfind(is_awaited) {
+                bail!(
+                    "this cluster had {last} nodes, and needs their folders; start it with --cluster {last} --keep, or name another data directory (--data)"
+                );
+            }
+            if Instant::now() > deadline {
+                let view = render::lines(&view).join(", ");
+                bail!("the cluster does not serve after {SERVE_MAX:?}: {view}");
+            }
         }
         let mut processes = format!("{} (process {})", node.name(), std::process::id());
         for child in &*board.list() {

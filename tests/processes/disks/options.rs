@@ -24,6 +24,15 @@ fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players()
 }
 
 #[test]
+fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
+    let sandbox = Sandbox::calm();
+    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
+    let ended = sandbox.run(&["--cluster", "2", "--keep"], "");
+    assert!(ended.stderr.contains("--cluster 3 --keep"), "{ended:?}");
+    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
+}
+
+#[test]
 fn nodes_without_disks_have_no_folders_and_begin_empty() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--no-disk"));
     assert_eq!(counter(&stage.cluster.node("a"), "disk_bytes"), None);

@@ -99,7 +99,10 @@ impl Begun {
             .prefix("export.")
             .suffix(".part")
             .tempfile_in(folder(&wanted));
-        let file = file.map_err(|error| format!("its folder takes no file: {}", error.kind()))?;
+        let file = file.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => "its folder does not exist".to_owned(),
+            kind => format!("its folder takes no file: {kind}"),
+        })?;
         Ok(Self { file, wanted })
     }
 
