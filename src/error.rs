@@ -160,15 +160,15 @@ pub enum DiskError {
     #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the program, without --no-disk, or --cluster with --keep)", names(.0))]
     NoDisk(Vec<NodeName>),
     /// The disks of these members take nothing. Nothing was done.
-    #[error("the disk takes nothing on {}; see the log there, and make room or stop that node first", names(.0))]
+    #[error("the disk takes nothing on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the servers", names(.0))]
     GivenUp(Vec<NodeName>),
     /// The nodes have stopped, and this one could not write its last changes.
     #[error(
         "this node has stopped, and its disk lacks the last changes; the other disks have them, unless their logs say the same"
     )]
     NotWritten,
-    /// The next node should not be stopped yet, for this reason.
-    #[error("not safe yet: {0}; do not stop the next node, and ask again")]
+    /// No node should be stopped yet. The text says why, and what to do.
+    #[error("not safe yet: {0}")]
     NotSafe(String),
 }
 

@@ -71,7 +71,10 @@ impl Node {
             return Ok(());
         }
         let slow = || "the disks lack the latest changes".to_owned();
-        Err(DiskError::NotSafe(self.danger().unwrap_or_else(slow)))
+        let danger = self.danger().unwrap_or_else(slow);
+        Err(DiskError::NotSafe(format!(
+            "{danger}; do not stop the next node, and ask again"
+        )))
     }
 
     /// Brings all changes so far to the disks, if all members have one that works. False if that has failed.
@@ -89,7 +92,8 @@ impl Node {
     /// goes on running, and answers nobody.
     ///
     /// # Errors
-    /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotWritten`]: all have stopped.
+    /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotSafe`]: the same, since this node still looks for its
+    /// cluster. [`DiskError::NotWritten`]: all have stopped.
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this round it has written, or is given up.
         let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
@@ -99,6 +103,12 @@ impl Node {
             let _ = timeout(Duration::from_secs(1), told).await;
         }
         sure::check_disks(&self.shared)?;
+        let view = self.view();
+        if view.status == Status::Joining && view.members.len() <= 1 {
+            return Err(DiskError::NotSafe(
+                "this node still looks for its cluster, and cannot stop the others; send SIGTERM to each node".to_owned(),
+            ));
+        }
         let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));
         self.shared.members.push(order);
         match self.life.departed().await {

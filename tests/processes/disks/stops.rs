@@ -166,3 +166,16 @@ fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
     );
     stage.check("b");
 }
+
+#[test]
+fn stop_all_is_refused_by_a_node_that_still_looks_for_its_cluster() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.stop_all();
+    stage.start(&["a", "b"]);
+    stage.wait_awaited("c");
+    let answer = stage.cluster.node("a").ask("stop_all");
+    assert!(answer.contains("send SIGTERM to each node"), "{answer}");
+    assert!(stage.terminate(&["a", "b"]));
+    stage.come_back(&ABC);
+}
