@@ -191,13 +191,13 @@ fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
             cuts_off: true,
             ..KILLS
         },
-        24_336,
+        24_311,
     );
 }
 
 #[test]
 fn survivors_that_are_no_majority_wait_for_the_folders_whatever_the_terms_say() {
-    check(CONTINUE, 22_771);
+    check(CONTINUE, 22_746);
 }
 
 #[test]
@@ -214,27 +214,27 @@ fn nothing_is_lost_in_three_kills_or_power_cuts() {
 
 #[test]
 fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
-    check(DELETION, 126_113);
+    check(DELETION, 123_907);
 }
 
 #[test]
 fn a_server_that_has_moved_stays_deleted() {
-    check(MOVE_AND_DELETION, 122_178);
+    check(MOVE_AND_DELETION, 135_100);
 }
 
 #[test]
 fn a_server_that_moves_stands_the_loss_of_a_folder() {
-    check(MOVE_AND_LOSS, 122_331);
+    check(MOVE_AND_LOSS, 142_685);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 44_524);
+    check(MOVE_AND_FULL_DISK, 50_689);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_disk_that_hangs() {
-    check(MOVE_AND_HANGING_DISK, 43_868);
+    check(MOVE_AND_HANGING_DISK, 50_004);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
 use crate::net::registry::Claim;
 use crate::protocol::PARTS;
-use crate::protocol::disks::Absence;
+use crate::protocol::disks::{self, Absence};
 use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status, Wait};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -319,7 +319,12 @@ impl MembersActor {
             match effect {
                 Effect::Send { to, msg } => self.shared.tell(&to, &msg),
                 Effect::Install(view) => self.install(s, view),
-                Effect::Disk(effect) => s.desk.carry_out(&self.shared, s.machine.view(), effect),
+                Effect::Disk(effect) => {
+                    if effect == disks::Effect::End(disks::Ending::Together) {
+                        self.pass_last_note(s);
+                    }
+                    s.desk.carry_out(&self.shared, s.machine.view(), effect);
+                }
                 Effect::Lease { until } => {
                     let view = s.machine.view();
                     let had = self.shared.lease.is_valid_in(view);
@@ -381,9 +386,7 @@ impl MembersActor {
                         "founds a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
                 }
                 Effect::Left => {
-                    if let (Some(writer), Some(note)) = (self.shared.writer(), s.machine.note()) {
-                        writer.order(Order::LastNote(Box::new(note.clone())));
-                    }
+                    self.pass_last_note(s);
                     let view = s.machine.view();
                     let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
                     if is_last && self.shared.writer().is_none() {
@@ -396,6 +399,13 @@ impl MembersActor {
             }
         }
         s.effects = effects;
+    }
+
+    /// Gives the disk the note for its last cut.
+    fn pass_last_note(&self, s: &State) {
+        if let (Some(writer), Some(note)) = (self.shared.writer(), s.machine.note()) {
+            writer.order(Order::LastNote(Box::new(note.clone())));
+        }
     }
 
     /// Reads the files of this machine while the node needs them, at most once per heartbeat.
@@ -613,6 +623,7 @@ fn why_of(wait: Wait) -> Why {
         Wait::Absent(Absence::NotThere) => Why::HasFolder,
         Wait::Absent(Absence::OtherFolder) => Why::OtherFolder,
         Wait::Absent(Absence::OldCopy) => Why::OldFolder,
+        Wait::IsForeign => Why::OtherCluster,
         Wait::Reads => Why::ReadsFolder,
         Wait::HasSameFolder => Why::SameFolder,
     }

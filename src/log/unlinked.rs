@@ -62,6 +62,8 @@ pub(crate) enum Why {
     OtherFolder,
     /// The node is there, and its folder has less than it had.
     OldFolder,
+    /// The node is there, with the data directory of another cluster.
+    OtherCluster,
     /// The node is there, and reads its folder.
     ReadsFolder,
     /// The node is a member, and has a copy of our folder.
@@ -98,6 +100,9 @@ impl Why {
             Self::HasFolder => "the newest state may be in a folder that is not here".to_owned(),
             Self::OtherFolder => "the folder is empty, or is another one than before".to_owned(),
             Self::OldFolder => "the folder is an old copy, or has lost its records".to_owned(),
+            Self::OtherCluster => {
+                "the data directory there is of another cluster than the one here".to_owned()
+            }
             Self::ReadsFolder => "the folder is still being read".to_owned(),
             Self::SameFolder => "a member has a copy of this node's folder".to_owned(),
             Self::DiskGivenUp => "the answer must be on a disk that takes nothing".to_owned(),
@@ -129,7 +134,8 @@ impl Why {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
             Self::HasFolder => format!("start {it}"),
-            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder"),
+            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder (a backup must replace the folders of all nodes)"),
+            Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadsFolder => "wait a moment".to_owned(),
             Self::SameFolder => "start this node with an empty data directory".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
@@ -148,7 +154,8 @@ impl Why {
             | Self::AnotherNode(_)
             | Self::HasFolder
             | Self::OtherFolder
-            | Self::OldFolder => true,
+            | Self::OldFolder
+            | Self::OtherCluster => true,
             Self::Tls
             | Self::AnotherCookie
             | Self::AnotherRelease { .. }
@@ -167,6 +174,7 @@ impl Why {
             self,
             Self::OtherFolder
                 | Self::OldFolder
+                | Self::OtherCluster
                 | Self::ReadsFolder
                 | Self::SameFolder
                 | Self::DiskGivenUp

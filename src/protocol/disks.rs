@@ -122,6 +122,13 @@ impl Disks {
         }
     }
 
+    /// Has the next cuts note these possible losses, if the folder follows the memory of this life.
+    pub fn note_losses(&mut self, losses: &[(Epoch, Vec<NodeId>)]) {
+        if let Some(cuts) = self.cuts.as_mut().filter(|it| it.is_attached()) {
+            losses.clone_into(&mut cuts.note_mut().losses);
+        }
+    }
+
     /// Takes an input of the driver.
     pub fn handle(&mut self, now: Millis, input: Input) {
         match (input, &mut self.cuts) {

@@ -91,6 +91,8 @@ impl Cuts {
         } else if !self.is_attached() {
             self.note_mut().purged = view.epoch;
         }
+        // Once the others have heard of this change, they do not take an empty folder for that of a member that has just come.
+        self.note_mut().changes += u64::from(!self.is_attached());
         self.attach(now, view);
     }
 
@@ -133,6 +135,8 @@ impl Cuts {
             // Its next cut must not make it look like a folder that has all its copies.
             self.note_mut().begun = view.epoch;
         }
+        // Copies of the folder from before will not count, even if no record changes. So they must be known as old ones.
+        self.note_mut().changes += 1;
         self.attach(now, view);
         out.push(Effect::Restore {
             has_disk,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::progress::Progress;
+use crate::protocol::growing;
 use crate::protocol::site::Site;
 use crate::protocol::types::{ClusterId, Epoch, FolderId, Kind, Mark, Member, NodeId};
 use crate::protocol::view::View;
@@ -38,12 +39,15 @@ pub struct Note {
     pub purged: Epoch,
     /// The epoch in which the folder was emptied last.
     pub begun: Epoch,
-    /// Grows with each cut that has records.
+    /// Grows with each cut that has records, when its node joins, and when the cluster goes on from its folders.
     pub changes: u64,
     /// The names of all server types that a member has hosted. Records have only their hashes.
     pub types: Vec<SmolStr>,
     /// The server types that stay off the disk.
     pub off_disk: Vec<Kind>,
+    /// The possible losses that its node tells of, each with its epoch and the members that have vanished.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub losses: Vec<(Epoch, Vec<NodeId>)>,
 }
 
 /// One life of a member, as a note remembers it.

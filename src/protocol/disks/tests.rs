@@ -29,6 +29,8 @@ struct Three {
     cuts: [Option<Box<Cut>>; 3],
     /// The nodes whose disks take nothing.
     hanging: Vec<usize>,
+    /// Whether the cuts have records.
+    has_records: bool,
     /// The nodes that always have an open cast.
     casting: Vec<usize>,
     /// The other effects of each node.
@@ -38,6 +40,10 @@ struct Three {
 impl Three {
     /// All three are members, and all copies are in place.
     fn new() -> Self {
+        Self::with(true)
+    }
+
+    fn with(has_records: bool) -> Self {
         let folder = |node| Folder::new(FolderId(node), Found::default());
         let mut three = Self {
             now: Millis(0),
@@ -45,6 +51,7 @@ impl Three {
             nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(folder(it)), Planted::NONE))),
             cuts: Default::default(),
             hanging: Vec::new(),
+            has_records,
             casting: Vec::new(),
             effects: Default::default(),
         };
@@ -76,7 +83,7 @@ impl Three {
 
     fn step(&mut self, node: usize) {
         if let Some(cut) = self.cuts[node].take_if(|_| !self.hanging.contains(&node)) {
-            let written = Box::new(cut.written(true, false));
+            let written = Box::new(cut.written(self.has_records, false));
             self.nodes[node].handle(self.now, Input::Written(written));
         }
         let mut out = Vec::new();
@@ -314,4 +321,13 @@ fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     assert!(sets_aside(next().after_loss()));
     let cluster = ClusterId(8);
     assert!(sets_aside(View { cluster, ..next() }));
+}
+
+/// The first records may have gone into the last cuts, of which no other disk hears.
+#[test]
+fn emptied_folders_are_missed_also_in_a_cluster_that_had_written_no_record() {
+    let three = Three::with(false);
+    let emptied = |node| Folder::new(FolderId(node), Found::default());
+    let (awaited, is_lossy, _) = roll(&[emptied(0), emptied(1), three.folder(2)]);
+    assert_eq!((awaited.len(), is_lossy), (2, true));
 }

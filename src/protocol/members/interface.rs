@@ -232,6 +232,8 @@ impl Status {
 pub enum Wait {
     /// The folder that the other node had is missing.
     Absent(Absence),
+    /// A node of that name is there, and belongs to another cluster.
+    IsForeign,
     /// The other node reads its folder.
     Reads,
     /// The other node is a member, and has a copy of this node's folder.

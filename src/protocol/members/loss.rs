@@ -2,6 +2,8 @@
 //!
 //! Rule: **Possible loss** (views).
 //!
+//! A report also outlasts a stop of all, in the node's folder: the power may go on some machines a moment before the others.
+//!
 //! [`Losses`] owns who has handed over, who had copies, and the reports. It reads the facts, the health of the members and the
 //! greetings.
 
@@ -169,6 +171,15 @@ impl Losses {
         }
         self.handed_over.retain(|id| facts.view.contains(id));
         self.parted.clear();
+    }
+
+    /// Reports again what this node had noted in its folder before all stopped.
+    pub(super) fn recall(&mut self, noted: &[(Epoch, Vec<NodeId>)], out: &mut Vec<Effect>) {
+        for loss in noted {
+            if !self.reports.contains(loss) {
+                self.tell(loss.0, loss.1.clone(), out);
+            }
+        }
     }
 
     /// Refuses to found a cluster if an operator has yet to accept the loss of the `former` one. Returns whether it refuses.

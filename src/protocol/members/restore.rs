@@ -92,6 +92,14 @@ impl<'a> Folders<'a> {
         })
     }
 
+    /// Whether a linked node of that name belongs to another cluster than this node.
+    pub(super) fn is_foreign(self, name: &NodeName) -> bool {
+        let own = self.contacts.latest();
+        let named = self.greetings.iter().filter(|(id, _)| id.name == *name);
+        let mut clusters = named.filter_map(|(_, greeting)| greeting.latest.zip(own));
+        clusters.any(|(theirs, own)| theirs.cluster != own.cluster)
+    }
+
     /// Whether no living cluster is in sight, so that the folders may be needed.
     pub(super) fn are_needed(self) -> bool {
         let facts = self.facts;

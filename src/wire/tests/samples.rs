@@ -411,6 +411,12 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     if let members::Msg::Greeting(greeting) = &mut shows {
         (greeting.folder, greeting.unawaited) = (Some(Box::new(folder())), vec![id("b@h")]);
     }
+    let mut has_lost = shows.clone();
+    if let members::Msg::Greeting(greeting) = &mut has_lost {
+        let mut folder = folder();
+        folder.found.note.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
+        greeting.folder = Some(Box::new(folder));
+    }
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
     let pong = members::Pong { epoch, sent };
@@ -452,6 +458,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 })),
             },
         ),
+        ("Greeting: a folder with a loss", has_lost),
         ("Pong", members::Msg::Pong(pong)),
         (
             "Agree: prepare",

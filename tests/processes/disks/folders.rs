@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::stage::{ABC, Stage, copy, files};
 use crate::support::sandbox::{Ended, Sandbox};
+use crate::support::wait_until;
 
 #[test]
 fn an_old_copy_of_a_folder_counts_as_missing() {
@@ -24,6 +25,53 @@ fn an_old_copy_of_a_folder_counts_as_missing() {
     stage.wait_logged("b", "the folder is an old copy");
     stage.forget("a");
     stage.check_all();
+}
+
+#[test]
+fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
+    let stage = Stage::new();
+    let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
+    stage.without_client(|| {
+        // After this start all players rest, so that the next one changes no record.
+        stage.stop_all();
+        stage.start(&ABC);
+        stage.cluster.wait_serving();
+        stage.wait_safe("a");
+        stage.stop_all();
+        for name in ["a", "b"] {
+            copy(&stage.data(name), &backup(name));
+        }
+        stage.start(&ABC);
+        stage.cluster.wait_serving();
+        ABC.iter().for_each(|name| stage.wait_safe(name));
+        stage.stop_all();
+    });
+    for name in ["a", "b"] {
+        copy(&backup(name), &stage.data(name));
+    }
+    stage.start(&ABC);
+    let c = stage.cluster.node("c");
+    wait_until("c waits for both old copies", || {
+        assert_ne!(c.view().state, "serving");
+        let lines = c.lines("view");
+        let is_told = |line: &String| line.contains(", b@") && line.contains("an old copy");
+        lines.iter().any(is_told)
+    });
+    stage.wait_logged("c", "a backup must replace the folders of all nodes");
+}
+
+#[test]
+fn the_data_directory_of_another_cluster_is_called_so() {
+    let (other, stage) = (Stage::new(), Stage::new());
+    for stage in [&other, &stage] {
+        stage.wait_safe("a");
+        stage.stop_all();
+    }
+    copy(&other.data("a"), &stage.data("a"));
+    stage.start(&ABC);
+    stage.wait_logged("b", "is of another cluster");
+    stage.forget("a");
+    stage.check("b");
 }
 
 #[test]

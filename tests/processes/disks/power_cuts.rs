@@ -158,6 +158,29 @@ fn a_cluster_that_refuses_goes_on_without_the_folders_when_the_loss_is_accepted(
     assert!(left > 100, "{left} players are left");
 }
 
+#[test]
+fn a_loss_just_before_the_power_cut_is_told_after_it_until_it_is_accepted() {
+    let stage = Stage::with(&FIVE, |spec| spec);
+    let tells = |name: &&str| stage.cluster.node(name).view().possible_loss;
+    stage.wait_safe("a");
+    stage.without_client(|| {
+        stage.kill(&["d", "e"]);
+        wait_until("the others go on", || ABC.iter().all(tells));
+        stage.wait_safe("a");
+        stage.kill(&ABC);
+        stage.start(&FIVE);
+        stage.cluster.wait_serving();
+        for name in ABC {
+            assert!(tells(&name), "{name} has forgotten the loss");
+            assert_eq!(stage.cluster.node(name).ask("accept_loss"), "ok");
+        }
+        stage.stop_all();
+        stage.start(&FIVE);
+        stage.cluster.wait_serving();
+        assert!(!FIVE.iter().any(tells));
+    });
+}
+
 /// A row of a database that takes only greater versions.
 #[derive(Debug, Default)]
 struct Row(Version);

@@ -1,7 +1,7 @@
 //! Drives the rules of the disks, and carries out what `restore.rs` decides.
 
 use super::Members;
-use crate::protocol::disks::{self, Ending, Folder, Note};
+use crate::protocol::disks::{self, Absence, Ending, Folder, Note};
 use crate::protocol::members::admission::twin_of;
 use crate::protocol::members::interface::{Effect, Wait};
 use crate::protocol::members::messages::Role;
@@ -18,8 +18,17 @@ impl Members {
             let twin = twin.filter(|twin| facts.links.contains(&twin.id));
             return Vec::from_iter(twin.map(|it| (it.id.name.clone(), Wait::HasSameFolder)));
         }
-        let awaited = self.restore.awaited(folders).into_iter();
-        let mut waits = Vec::from_iter(awaited.map(|(life, why)| (life.name, Wait::Absent(why))));
+        let wait = |(life, why): (NodeId, Absence)| {
+            // A member that still reads may have shown nothing yet, or what it had before it joined.
+            let reads = facts.view.waits() && folders.reading().any(|id| id.name == life.name);
+            let wait = match why {
+                _ if reads && facts.links.has_name(&life.name) => Wait::Reads,
+                _ if folders.is_foreign(&life.name) => Wait::IsForeign,
+                why => Wait::Absent(why),
+            };
+            (life.name, wait)
+        };
+        let mut waits = Vec::from_iter(self.restore.awaited(folders).into_iter().map(wait));
         if waits.is_empty() && facts.view.waits() {
             waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
@@ -42,6 +51,7 @@ impl Members {
 
     /// Lets the rules of the disks act, and tells the members what they must know at once.
     pub(super) fn drive_disks(&mut self, out: &mut Vec<Effect>) {
+        self.disks.note_losses(self.losses.reports());
         let mut effects = Vec::new();
         let untold = self
             .disks

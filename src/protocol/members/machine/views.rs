@@ -7,6 +7,7 @@ use crate::protocol::members::dead::DEAD_MAX;
 use crate::protocol::members::files;
 use crate::protocol::members::interface::Effect;
 use crate::protocol::members::leave;
+use crate::protocol::members::loss::Toll;
 use crate::protocol::members::news::{self, Outvoted, Verdict};
 use crate::protocol::members::sound;
 use crate::protocol::members::vote::{Vote, Voter};
@@ -156,6 +157,11 @@ impl Members {
 
         // Before anything is sent: the next process of this node must know the members of this view.
         files::remember(facts, &self.contacts, out);
+        if let (Toll::Restored(_), Some(folder)) = (&toll, self.disks.folder())
+            && folder.note().is_of(facts.view.cluster)
+        {
+            self.losses.recall(&folder.note().losses, out);
+        }
         self.install_disks(out);
         let facts = &self.facts;
         out.push(Effect::Install(facts.view.clone()));
