@@ -57,7 +57,8 @@ macro_rules! counter {
 
             async fn handle_call(&self, cx: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
                 if let Call::Relay(..) = call {
-                    sleep(Duration::from_millis(10)).await;
+                    // A whole chain takes longer than a stop that does not wait for it.
+                    sleep(Duration::from_millis(60)).await;
                 }
                 handle(cx, call, total)
             }
