@@ -86,9 +86,10 @@ async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
     link.out.close();
     hub.changed();
     let refused = tokio::select! {
-        refused = timeout(PROBE_MAX, has_gone(&hub, &link.peer.member.addr)) => refused.unwrap_or(false),
+        biased;
         // We have ended it, or a new link to that peer takes its place.
         () = link.reaches(Stage::Closing) => false,
+        refused = timeout(PROBE_MAX, has_gone(&hub, &link.peer.member.addr)) => refused.unwrap_or(false),
     };
     let peer = link.peer_id().clone();
     count(&hub.tally.links_down);
