@@ -238,7 +238,7 @@ impl Thread {
         self.play_faults()?;
         if self.store.look_at_files()? {
             let dir = self.store.place().dir().display();
-            warn!(target: TARGET, node = %self.node, "files were removed from {dir} while this node ran: it writes all its records again");
+            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the rest aside, and writes all its records again");
         }
         self.clear()?;
         self.write_unwritten()?;
@@ -348,7 +348,7 @@ impl Thread {
                 "restart this node, with a higher limit if its servers take more than half of this one"
             }
             Err(Error::Replaced(_)) => {
-                "put the folder back, or move the other one away; to restore a backup, stop all nodes first"
+                "move that folder away, and this node writes its own again; to restore a backup, stop all nodes first"
             }
             _ => "the disk catches up when it can",
         };
@@ -370,7 +370,10 @@ impl Thread {
             _ if self.gauges.is_off.load(Relaxed) => Ok(()),
             Last::Nothing => Ok(()),
             Last::Close => self.close(),
-            Last::SetAside => self.close().and(self.set_aside()),
+            Last::SetAside => match self.close() {
+                Err(error @ Error::Replaced(_)) => Err(error),
+                closed => closed.and(self.set_aside()),
+            },
         };
         if let Err(error) = &ended {
             warn!(target: TARGET, node = %self.node, "the disk of this node lacks the last changes: {error}");
@@ -397,7 +400,7 @@ impl Thread {
     fn set_aside(&mut self) -> Result<(), Error> {
         if let Some(aside) = self.store.clear(self.note.changes > 0)? {
             let aside = aside.display();
-            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and no node tells of a possible loss");
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view tells of no loss");
         }
         Ok(())
     }

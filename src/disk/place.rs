@@ -87,7 +87,7 @@ impl Place {
         &self.dir
     }
 
-    /// Makes the folder again, with its id, if somebody has removed it.
+    /// Makes the folder again, with its id, if somebody has removed it or the data directory.
     ///
     /// # Errors
     /// Another folder is in its place, or the system refuses.
@@ -97,6 +97,7 @@ impl Place {
             Ok(found) if is_file_of(&found, &self.lock) => {}
             Ok(_) => return Err(Error::Replaced(self.dir.clone())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.dir.parent().map_or(Ok(()), create)?;
                 self.lock = take_lock(&self.dir, 1)?;
             }
             Err(error) => return Err(at("read", &path)(error)),

@@ -112,28 +112,18 @@ impl Store {
         Ok(aside)
     }
 
-    /// Looks whether the files are still there: the system goes on writing to one that somebody has removed. If not, it sets the rest
-    /// aside, and the store [has lost](Self::has_lost) all. Returns whether that was so.
+    /// Looks whether the files are as this store has left them: the system goes on writing to one that somebody has removed or
+    /// overwritten. If they are not, it sets the rest aside, and the store [has lost](Self::has_lost) all. Returns whether that was so.
     pub(crate) fn look_at_files(&mut self) -> Result<bool, Error> {
         self.place.keep()?;
-        for number in self.files.first..self.files.next() {
-            let path = read::path(&self.dir, number);
-            let open = self
-                .open
-                .as_ref()
-                .filter(|_| self.files.last() == Some(number));
-            let is_there = match fs::metadata(&path) {
-                Ok(found) => open.is_none_or(|open| is_file_of(&found, open)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                Err(error) => return Err(at("read", &path)(error)),
-            };
-            if !is_there {
-                self.clear(true)?;
-                self.lose();
-                return Ok(true);
-            }
+        if self.has_its_files()? {
+            return Ok(false);
         }
-        Ok(false)
+        // An empty directory must not push out records that were set aside before.
+        let has_rest = fs::read_dir(&self.dir).is_ok_and(|mut names| names.next().is_some());
+        self.clear(has_rest)?;
+        self.lose();
+        Ok(true)
     }
 
     /// Appends a batch.
@@ -229,6 +219,26 @@ impl Store {
 
     pub(crate) fn place(&self) -> &Place {
         &self.place
+    }
+
+    fn has_its_files(&self) -> Result<bool, Error> {
+        let unsynced = self.unsynced.as_ref().map_or(0, |it| it.len() as u64);
+        for (number, len) in (self.files.first..).zip(&self.files.lens) {
+            let path = read::path(&self.dir, number);
+            let found = match fs::metadata(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+                found => found.map_err(at("read", &path))?,
+            };
+            let is_last = self.files.last() == Some(number);
+            let is_as_left = match self.open.as_ref().filter(|_| is_last) {
+                Some(open) => is_file_of(&found, open) && found.len() + unsynced == *len,
+                None => found.len() == *len,
+            };
+            if !is_as_left {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn append(&mut self, entries: &[u8]) -> Result<(), Error> {

@@ -175,3 +175,29 @@ fn a_folder_that_is_replaced_while_it_is_open_is_left_as_it_is() {
     fs::rename(&away, place.dir()).unwrap();
     place.keep().unwrap();
 }
+
+#[test]
+fn a_store_notices_files_that_are_overwritten_or_removed_and_sets_only_a_rest_aside() {
+    let root = tempfile::tempdir().unwrap();
+    let data = root.path().join("data");
+    fs::create_dir(&data).unwrap();
+    let place = Place::take(&data, &NodeName::new("a@h")).unwrap();
+    let (id, dir) = (place.id(), place.dir().to_owned());
+    let first = dir.join("records/0000000001.records");
+    let mut store = Store::new(place, Limit::DEFAULT);
+    store.open().unwrap();
+    let harms: [(&dyn Fn() -> std::io::Result<()>, bool); 3] = [
+        (&|| fs::remove_dir_all(&data), false),
+        (&|| fs::remove_file(&first), false),
+        (&|| fs::write(&first, "an older copy"), true),
+    ];
+    for (harm, has_rest) in harms {
+        store.close().unwrap();
+        assert!(!store.look_at_files().unwrap());
+        harm().unwrap();
+        assert!(store.look_at_files().unwrap() && store.has_lost());
+        assert_eq!(dir.join("aside-1").exists(), has_rest);
+    }
+    drop(store);
+    assert_eq!(Place::take(&data, &NodeName::new("a@h")).unwrap().id(), id);
+}
