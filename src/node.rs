@@ -909,7 +909,8 @@ impl Node {
     }
 
     /// Accepts the loss of the data that only the vanished nodes had. This node, and the nodes that it reaches, then answer
-    /// again. This is needed only where nodes [refuse](crate::config::OnPossibleLoss::Refuse) to answer after a possible loss.
+    /// again. This is needed only where nodes [refuse](crate::config::OnPossibleLoss::Refuse) to answer after a possible loss. Where they
+    /// have gone on, it ends their reports of the loss.
     ///
     /// # Errors
     /// [`Failure::NoLoss`].

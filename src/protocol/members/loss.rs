@@ -198,7 +198,7 @@ impl Losses {
         self.refusing = None;
     }
 
-    /// Accepts the loss because of which this node, or a node linked with it, refuses to answer.
+    /// Accepts the loss because of which this node, or a node linked with it, refuses to answer, or else the last one that it reports.
     pub(super) fn accept(
         &mut self,
         facts: &Facts,
@@ -207,17 +207,17 @@ impl Losses {
         out: &mut Vec<Effect>,
     ) {
         let theirs = greetings.iter().filter_map(|(_, g)| g.refuses);
-        let losses = std::mem::take(&mut self.reports);
-        let result = match self.refusing.into_iter().chain(theirs).max() {
+        let reported = std::mem::take(&mut self.reports)
+            .pop()
+            .map(|(epoch, _)| epoch);
+        let result = match self.refusing.into_iter().chain(theirs).max().or(reported) {
             Some(epoch) => {
                 self.on_accepted(epoch);
-                // A node that does not get this message keeps refusing, and its operator can accept the loss there.
+                // A node that does not get this message keeps refusing or reporting, and its operator can accept the loss there.
                 let all = facts.links.ids();
                 out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
                 Ok(())
             }
-            // The loss was only reported, and the report is removed now.
-            None if !losses.is_empty() => Ok(()),
             None => Err(Failure::NoLoss),
         };
         out.push(Effect::Answer { token, result });

@@ -170,10 +170,9 @@ fn a_loss_just_before_the_power_cut_is_told_after_it_until_it_is_accepted() {
         stage.kill(&ABC);
         stage.start(&FIVE);
         stage.cluster.wait_serving();
-        for name in ABC {
-            assert!(tells(&name), "{name} has forgotten the loss");
-            assert_eq!(stage.cluster.node(name).ask("accept_loss"), "ok");
-        }
+        assert!(ABC.iter().all(tells), "a node has forgotten the loss");
+        assert_eq!(stage.cluster.node("a").ask("accept_loss"), "ok");
+        wait_until("no node tells of it", || !FIVE.iter().any(tells));
         stage.stop_all();
         stage.start(&FIVE);
         stage.cluster.wait_serving();
