@@ -191,13 +191,13 @@ fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
             cuts_off: true,
             ..KILLS
         },
-        24_311,
+        32_961,
     );
 }
 
 #[test]
 fn survivors_that_are_no_majority_wait_for_the_folders_whatever_the_terms_say() {
-    check(CONTINUE, 22_746);
+    check(CONTINUE, 31_396);
 }
 
 #[test]
@@ -214,27 +214,27 @@ fn nothing_is_lost_in_three_kills_or_power_cuts() {
 
 #[test]
 fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
-    check(DELETION, 123_907);
+    check(DELETION, 170_270);
 }
 
 #[test]
 fn a_server_that_has_moved_stays_deleted() {
-    check(MOVE_AND_DELETION, 135_100);
+    check(MOVE_AND_DELETION, 291_479);
 }
 
 #[test]
 fn a_server_that_moves_stands_the_loss_of_a_folder() {
-    check(MOVE_AND_LOSS, 142_685);
+    check(MOVE_AND_LOSS, 246_437);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 50_689);
+    check(MOVE_AND_FULL_DISK, 97_031);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_disk_that_hangs() {
-    check(MOVE_AND_HANGING_DISK, 50_004);
+    check(MOVE_AND_HANGING_DISK, 96_346);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn what_goes_with_an_old_copy_of_a_folder_is_told() {
 
 #[test]
 fn a_sure_answer_stands_the_loss_of_a_folder() {
-    check(SURE, 1_310);
+    check(SURE, 3_140);
 }
 
 #[cfg(debug_assertions)]

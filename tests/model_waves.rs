@@ -1,6 +1,6 @@
 //! A stop of all, model-checked: no node stops while a cast is open that belongs to a chain of [`CHAIN_MAX`] casts at most.
 //!
-//! The [`Waves`] are the real ones. The chain begins with a timer, which may ring on any node that has not drained yet. That is later than
+//! The [`Waves`] are the real ones. The chain begins with a timer, which may ring on any node that has not muted its timers yet. That is later than
 //! any call of a client. Each handler runs on any node, and pings arrive however late.
 
 use statekeeper::protocol::defect::Planted;
@@ -45,7 +45,7 @@ enum Action {
     Ring(usize),
     /// The handler of the open call runs on that node.
     Handle(usize),
-    Drained(usize),
+    Quiet(usize),
     /// The first node hears the wave of the second one.
     Hear(usize, usize),
 }
@@ -86,8 +86,8 @@ impl Model for Config {
                 Chain::NotBegun | Chain::Ended => {}
             }
             let has_open = matches!(chain, Chain::Open { at, .. } if *at == me);
-            if node.step == Some(Step::Drain) && !has_open {
-                actions.push(Action::Drained(me));
+            if node.step == Some(Step::AwaitQuiet) && !has_open {
+                actions.push(Action::Quiet(me));
             }
             let has_news = |it: &usize| *it != me && node.heard[*it] < nodes[*it].waves.wave();
             let with_news = (0..self.nodes).filter(has_news);
@@ -111,8 +111,8 @@ impl Model for Config {
                 chain = Chain::Open { at, left: left - 1 };
             }
             (Action::Handle(_), _) => chain = Chain::Ended,
-            (Action::Drained(me), _) => {
-                nodes[me].waves.on_drained();
+            (Action::Quiet(me), _) => {
+                nodes[me].waves.on_quiet();
                 nodes[me].step = None;
                 self.drive(&mut nodes, me);
             }
@@ -162,7 +162,7 @@ fn a_longer_chain_may_be_cut() {
 
 #[cfg(debug_assertions)]
 #[test]
-fn a_node_that_drains_without_the_others_misses_their_casts() {
+fn a_node_that_goes_on_without_the_others_misses_their_casts() {
     use statekeeper::protocol::defect::Defect;
-    check(2, 1, Defect::DrainsAlone.into()).assert_any_discovery(ARRIVES);
+    check(2, 1, Defect::WavesAlone.into()).assert_any_discovery(ARRIVES);
 }

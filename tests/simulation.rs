@@ -68,7 +68,7 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// or the tests of the rule.
 #[cfg(debug_assertions)]
 const UNSEEN: [Defect; 35] = [
-    Defect::DrainsAlone,
+    Defect::WavesAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
     Defect::NoEpochCheckOnPut,

@@ -97,12 +97,12 @@ impl Desk {
                 }
                 return;
             }
-            Effect::Drain => {
-                let quiet = shared.ask_all_parts(ToPart::Drain);
+            Effect::AwaitQuiet => {
+                let quiet = shared.ask_all_parts(ToPart::Mute);
                 let members = Arc::clone(&shared.members);
                 tokio::spawn(async move {
                     quiet.await;
-                    members.push(ToMembers::Disk(ToDisks::Input(Input::Drained)));
+                    members.push(ToMembers::Disk(ToDisks::Input(Input::Quiet)));
                 });
                 return;
             }

@@ -289,7 +289,7 @@ impl Driver {
                 self.handle.residents.set_open(false);
                 self.step(Input::Quiesce);
             }
-            ToPart::Drain(port) => {
+            ToPart::Mute(port) => {
                 self.quiet.push(port);
                 self.step(Input::Mute);
             }

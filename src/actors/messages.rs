@@ -108,7 +108,7 @@ pub(crate) enum ToPart {
     /// The part accepts no new calls, and reports when none is left.
     Quiesce(oneshot::Sender<()>),
     /// The part rings no more timers, and reports when no call is left. It still accepts calls.
-    Drain(oneshot::Sender<()>),
+    Mute(oneshot::Sender<()>),
     /// The part rejects the calls that have not started, since this node does not serve.
     Refuse,
     /// Lists the servers of a kind. Only one list is made at a time.

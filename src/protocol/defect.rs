@@ -181,7 +181,7 @@ defects! {
     /// Survivors that are no majority go on without the folders of the others.
     SurvivorsGoOn,
     /// In a stop of all, a node begins its next wave without waiting for the others.
-    DrainsAlone,
+    WavesAlone,
     /// Votes do not wait until the promises to the evicted ran out.
     NoWait,
     /// The members of a view get no fresh promise when it is installed.

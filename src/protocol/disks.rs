@@ -143,7 +143,7 @@ impl Disks {
             (Input::Read(_) | Input::Written(_) | Input::NotWritten, None) => {}
             (Input::Sure { since }, _) => self.sure.begin(since),
             (Input::Stopping, _) => self.stop.begin(now),
-            (Input::Drained, _) => self.stop.on_drained(),
+            (Input::Quiet, _) => self.stop.on_quiet(),
             (Input::StopAll, _) => self.stop.order(),
         }
     }

@@ -269,7 +269,7 @@ impl Process {
             Effect::Cut(_) => self.disks.handle(self.now, Input::NotWritten),
             Effect::Purged(_) => self.is_purged = true,
             Effect::Sure(is_sure) => (self.sure, self.is_sure) = (None, is_sure),
-            Effect::Drain | Effect::End(_) => unreachable!("nobody tells a node to stop"),
+            Effect::AwaitQuiet | Effect::End(_) => unreachable!("nobody tells a node to stop"),
         }
     }
 

@@ -183,7 +183,7 @@ impl Cluster {
             }
             Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
             Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
-            Effect::Drain | Effect::End(_) => {
+            Effect::AwaitQuiet | Effect::End(_) => {
                 self.books.violate("a node ends that nobody has told to")
             }
         }

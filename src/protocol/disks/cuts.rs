@@ -14,7 +14,7 @@
 //! [`Cuts`] owns the next note, and knows the one on the disk.
 
 use super::interface::{Cut, Effect};
-use super::note::{Folder, Found, Note};
+use super::note::{Folder, Found, Note, Seat};
 use super::progress::Progress;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Millis, NodeId};
@@ -253,9 +253,13 @@ impl Cuts {
     }
 
     pub(super) fn progress(&self, now: Millis) -> Progress {
+        let is_mine =
+            |seat: &Seat| seat.folder == Some(self.folder.id) && seat.life.incarnation == self.life;
+        // Until its first cut, the disk has nothing of this life. If the others expected something, they would count the folder as lost.
+        let is_expected = self.is_given_up || self.written.seats.iter().any(is_mine);
         Progress {
             behind: now - self.complete_at,
-            changes: self.written.changes,
+            changes: if is_expected { self.written.changes } else { 0 },
             noted: self.written.epoch,
             base: self.written.base,
             purged: self.written.purged,

@@ -19,8 +19,8 @@ pub enum Input {
     },
     /// This node is told to stop, and its clients have their answers. [`Effect::End`] says how it goes on.
     Stopping,
-    /// The answer to [`Effect::Drain`].
-    Drained,
+    /// The answer to [`Effect::AwaitQuiet`].
+    Quiet,
     /// An operator wants all members to stop.
     StopAll,
 }
@@ -63,8 +63,8 @@ pub enum Effect {
     Purged(Epoch),
     /// Whether the answers of the last [`Input::Sure`] are on disk. If not, nobody knows whether they will be.
     Sure(bool),
-    /// Have the parts ring no more timers, wait until each has been quiet, and answer with [`Input::Drained`].
-    Drain,
+    /// Have the parts ring no more timers, wait until each has been quiet, and answer with [`Input::Quiet`].
+    AwaitQuiet,
     /// Go on with the end of this node.
     End(Ending),
 }

@@ -14,7 +14,7 @@ pub struct Progress {
     pub serial: u64,
     /// The disk has all changes that are older than this.
     pub behind: Millis,
-    /// The [`Note::changes`](super::Note::changes) on the disk.
+    /// The [`Note::changes`](super::Note::changes) on the disk. It is 0 while the first cut of the sender's life is under way.
     pub changes: u64,
     /// The [`Note::epoch`](super::Note::epoch) on the disk.
     pub noted: Epoch,
@@ -36,7 +36,7 @@ pub struct Progress {
     pub is_stopping: bool,
     /// Whether all members are to stop.
     pub stops_all: bool,
-    /// The [wave](super::Waves) of a sender that is stopping. Releases up to 0.2.6 have none, and send 0.
+    /// The [wave](super::Waves) of a sender that is stopping. It is 0 if the sender hands over, and in releases up to 0.2.6.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub wave: u8,
 }

@@ -40,9 +40,9 @@ impl Stop {
         self.is_ordered = true;
     }
 
-    pub(super) fn on_drained(&mut self) {
+    pub(super) fn on_quiet(&mut self) {
         if let Some((_, waves)) = &mut self.stopping {
-            waves.on_drained();
+            waves.on_quiet();
         }
     }
 
@@ -54,8 +54,12 @@ impl Stop {
         self.is_ordered
     }
 
+    /// A node that hands over is in no wave: it starts no cast of a peer any more, and may be gone at any moment.
     pub(super) fn wave(&self) -> u8 {
-        self.stopping.map_or(0, |(_, waves)| waves.wave())
+        let stopping = self
+            .stopping
+            .filter(|_| self.told != Some(Ending::HandsOver));
+        stopping.map_or(0, |(_, waves)| waves.wave())
     }
 
     /// Tells the driver how this node ends, when that is decided. `is_given_up`: whether this node's own disk is.
@@ -77,13 +81,14 @@ impl Stop {
         let ending = match &mut self.stopping {
             None => self.is_ordered.then_some(Ending::Ordered),
             Some((since, waves)) if self.is_ordered => {
-                // A member of a release without waves stops at once.
+                // A member that is in no wave stops at once.
                 let others = rounds.disks().filter(|it| !it.is_stopping || it.wave > 0);
-                let step = match now - *since < ORDERED_MAX {
+                let step = match now - *since < ORDERED_MAX && self.told != Some(Ending::HandsOver)
+                {
                     true => waves.step(others.map(|it| it.wave), planted),
                     false => Some(Step::Stop),
                 };
-                out.extend((step == Some(Step::Drain)).then_some(Effect::Drain));
+                out.extend((step == Some(Step::AwaitQuiet)).then_some(Effect::AwaitQuiet));
                 (step == Some(Step::Stop)).then_some(Ending::Together)
             }
             Some((since, _)) => {

@@ -91,7 +91,9 @@ impl Three {
         for effect in out {
             match effect {
                 Effect::Cut(cut) => assert_eq!(self.cuts[node].replace(cut), None, "one at a time"),
-                Effect::Drain if !self.casting.contains(&node) => self.give(node, Input::Drained),
+                Effect::AwaitQuiet if !self.casting.contains(&node) => {
+                    self.give(node, Input::Quiet)
+                }
                 other => self.effects[node].push(other),
             }
         }
@@ -206,11 +208,24 @@ fn members_wait_for_an_open_cast_but_not_for_ever() {
     three.casting = vec![2];
     (0..3).for_each(|node| three.give(node, Input::Stopping));
     three.pass(Millis(2_900));
-    assert_eq!(three.effects, [vec![], vec![], vec![Effect::Drain]]);
+    assert_eq!(three.effects, [vec![], vec![], vec![Effect::AwaitQuiet]]);
     three.pass(Millis(100));
     for effects in &three.effects {
         assert_eq!(effects.last(), Some(&Effect::End(Ending::Together)));
     }
+}
+
+#[test]
+fn nobody_waits_for_a_member_that_has_handed_over() {
+    let mut three = Three::new();
+    three.give(0, Input::Stopping);
+    three.pass(Millis(1_100));
+    (1..3).for_each(|node| three.give(node, Input::Stopping));
+    // No time passes, and the first node is gone.
+    for _ in 0..3 * CHAIN_MAX {
+        (1..3).for_each(|node| three.step(node));
+    }
+    assert_eq!(three.effects[1], [Effect::End(Ending::Together)]);
 }
 
 #[test]
@@ -227,7 +242,7 @@ fn nobody_waits_for_the_waves_of_a_release_that_has_none() {
     node.handle(now, Input::Stopping);
     for _ in 0..2 * CHAIN_MAX {
         node.drive(now, &view, &mut out);
-        node.handle(now, Input::Drained);
+        node.handle(now, Input::Quiet);
     }
     assert_eq!(out.last(), Some(&Effect::End(Ending::Together)));
 }
