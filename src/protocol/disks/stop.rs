@@ -24,8 +24,10 @@ const ORDERED_MAX: Millis = Millis(3_000);
 /// The end of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Stop {
-    /// Since when this node has no clients any more, and how far it is.
-    stopping: Option<(Millis, Waves)>,
+    /// Since when this node has no clients any more.
+    since: Option<Millis>,
+    /// None before that, and once this node hands over: then it starts no cast of a peer, and may be gone at any moment.
+    waves: Option<Waves>,
     is_ordered: bool,
     /// What the driver was told last.
     told: Option<Ending>,
@@ -33,7 +35,9 @@ pub(super) struct Stop {
 
 impl Stop {
     pub(super) fn begin(&mut self, now: Millis) {
-        self.stopping.get_or_insert((now, Waves::FIRST));
+        if self.since.is_none() {
+            (self.since, self.waves) = (Some(now), Some(Waves::FIRST));
+        }
     }
 
     pub(super) fn order(&mut self) {
@@ -41,25 +45,19 @@ impl Stop {
     }
 
     pub(super) fn on_quiet(&mut self) {
-        if let Some((_, waves)) = &mut self.stopping {
-            waves.on_quiet();
-        }
+        self.waves.iter_mut().for_each(Waves::on_quiet);
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.stopping.is_some()
+        self.since.is_some()
     }
 
     pub(super) fn is_ordered(&self) -> bool {
         self.is_ordered
     }
 
-    /// A node that hands over is in no wave: it starts no cast of a peer any more, and may be gone at any moment.
     pub(super) fn wave(&self) -> u8 {
-        let stopping = self
-            .stopping
-            .filter(|_| self.told != Some(Ending::HandsOver));
-        stopping.map_or(0, |(_, waves)| waves.wave())
+        self.waves.map_or(0, Waves::wave)
     }
 
     /// Tells the driver how this node ends, when that is decided. `is_given_up`: whether this node's own disk is.
@@ -78,27 +76,31 @@ impl Stop {
         let all_stop = self.is_stopping() && rounds.disks().all(|it| it.is_stopping);
         // A member that has begun to hand over a moment ago hears of this, and stops as well.
         self.is_ordered |= could_stop_together && all_stop || rounds.disks().any(|it| it.stops_all);
-        let ending = match &mut self.stopping {
+        let ending = match self.since.map(|since| now - since) {
             None => self.is_ordered.then_some(Ending::Ordered),
-            Some((since, waves)) if self.is_ordered => {
-                // A member that is in no wave stops at once.
-                let others = rounds.disks().filter(|it| !it.is_stopping || it.wave > 0);
-                let step = match now - *since < ORDERED_MAX && self.told != Some(Ending::HandsOver)
-                {
-                    true => waves.step(others.map(|it| it.wave), planted),
-                    false => Some(Step::Stop),
-                };
-                out.extend((step == Some(Step::AwaitQuiet)).then_some(Effect::AwaitQuiet));
-                (step == Some(Step::Stop)).then_some(Ending::Together)
-            }
-            Some((since, _)) => {
-                let waits = could_stop_together && now - *since < TOGETHER && !view.waits();
-                (!waits).then_some(Ending::HandsOver)
+            Some(waited) if self.is_ordered => match self.step(waited, rounds, planted) {
+                Some(Step::AwaitQuiet) => return out.push(Effect::AwaitQuiet),
+                Some(Step::Stop) => Some(Ending::Together),
+                None => None,
+            },
+            Some(waited) if could_stop_together && waited < TOGETHER && !view.waits() => None,
+            Some(_) => {
+                self.waves = None;
+                Some(Ending::HandsOver)
             }
         };
         if ending > self.told {
             self.told = ending;
             out.extend(ending.map(Effect::End));
         }
+    }
+
+    /// What this node does next while all members stop. A member that is in no wave stops at once, and nobody waits for it.
+    fn step(&mut self, waited: Millis, rounds: &Rounds, planted: Planted) -> Option<Step> {
+        let Some(waves) = self.waves.as_mut().filter(|_| waited < ORDERED_MAX) else {
+            return Some(Step::Stop);
+        };
+        let others = rounds.disks().filter(|it| !it.is_stopping || it.wave > 0);
+        waves.step(others.map(|it| it.wave), planted)
     }
 }

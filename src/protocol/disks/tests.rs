@@ -221,7 +221,8 @@ fn nobody_waits_for_a_member_that_has_handed_over() {
     three.give(0, Input::Stopping);
     three.pass(Millis(1_100));
     (1..3).for_each(|node| three.give(node, Input::Stopping));
-    // No time passes, and the first node is gone.
+    // The first node hears that all stop, and is gone. No time passes.
+    [1, 2, 0].into_iter().for_each(|node| three.step(node));
     for _ in 0..3 * CHAIN_MAX {
         (1..3).for_each(|node| three.step(node));
     }

@@ -420,6 +420,16 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
     let pong = members::Pong { epoch, sent };
+    let ping_with = |progress| members::Msg::Ping {
+        epoch,
+        sent,
+        unheard: Vec::new(),
+        pong: None,
+        can_wait: false,
+        disk: Some(Box::new(progress)),
+    };
+    let mut in_wave = progress();
+    (in_wave.is_stopping, in_wave.wave) = (true, 3);
     let samples = [
         (
             "Ping",
@@ -432,32 +442,8 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 disk: None,
             },
         ),
-        (
-            "Ping: disk",
-            members::Msg::Ping {
-                epoch,
-                sent,
-                unheard: Vec::new(),
-                pong: None,
-                can_wait: false,
-                disk: Some(Box::new(progress())),
-            },
-        ),
-        (
-            "Ping: in a wave",
-            members::Msg::Ping {
-                epoch,
-                sent,
-                unheard: Vec::new(),
-                pong: None,
-                can_wait: false,
-                disk: Some(Box::new(Progress {
-                    is_stopping: true,
-                    wave: 3,
-                    ..progress()
-                })),
-            },
-        ),
+        ("Ping: disk", ping_with(progress())),
+        ("Ping: in a wave", ping_with(in_wave)),
         ("Greeting: a folder with a loss", has_lost),
         ("Pong", members::Msg::Pong(pong)),
         (
