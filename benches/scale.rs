@@ -171,6 +171,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
         threads: Some(plan.threads),
         has_disk: false,
         has_door: false,
+        program: None,
     };
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
     fleet.make(players, 1)?;
