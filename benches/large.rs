@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Status};
 use support::process::{Process, lines, wire_bytes};
-use support::{Res, as_node, this};
+use support::{Res, node};
 
 const BYTES: usize = 1024 * 1024;
 const WRITTEN: usize = 100;
@@ -61,7 +61,7 @@ fn measure() -> Res<()> {
     let dir = tempfile::tempdir()?;
     let mut nodes = Vec::new();
     for name in ["a", "b", "c"] {
-        nodes.push(Process::start(as_node(this(name)?, dir.path(), None))?);
+        nodes.push(Process::start(node(name, dir.path(), None)?)?);
     }
     for node in &mut nodes[1..] {
         node.order("connect a", "connected")?;

@@ -34,11 +34,7 @@ fn drive() -> Res<()> {
     let mut times_ns = SUBSCRIBERS.map(|_| Vec::<u64>::new());
     for _ in 0..repeat.max(1) {
         for (subscriber, times_ns) in SUBSCRIBERS.iter().zip(&mut times_ns) {
-            let mut node = Process::start(support::as_node(
-                support::this(subscriber)?,
-                dir.path(),
-                None,
-            ))?;
+            let mut node = Process::start(support::node(subscriber, dir.path(), None)?)?;
             times_ns.push(node.ask("measure")?.parse()?);
         }
     }

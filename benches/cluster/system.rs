@@ -9,7 +9,7 @@ use crate::report::Path;
 use crate::support::Res;
 use crate::support::load::Sample;
 use crate::support::process::{Process, free_port, wire_bytes};
-use crate::support::{as_node, this};
+use crate::support::{node, this};
 
 /// One measurement, and its costs.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl System {
         let mut processes = Vec::new();
         for index in 0..NODES {
             let role = format!("node {name}_node{index} {index} {backups}");
-            processes.push(Process::start(as_node(this(&role)?, dir, threads))?);
+            processes.push(Process::start(node(&role, dir, threads)?)?);
         }
         for index in 1..NODES {
             let said = processes[0].ask(&format!("connect {name}_node{index}"))?;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::process::{Process, wire_bytes};
 use super::timeline::{Window, now_us};
-use super::{Res, as_node, in_role, this};
+use super::{Res, node, node_of};
 
 /// One client request in so many is for a player of any node; the others are for players of the client's own.
 const STRANGER_IN: u32 = 16;
@@ -107,8 +107,10 @@ impl Fleet {
         let mut role = format!("node {name} {idle_ms} {shared}");
         role.extend(has_disk.then_some(" disk"));
         role.extend(has_door.then_some(" door"));
-        let command = program.map_or_else(|| this(&role), |it| Ok(in_role(it, &role)))?;
-        let process = Process::start(as_node(command, &self.dir, threads))?;
+        let process = Process::start(match program {
+            Some(program) => node_of(program, &role, &self.dir, threads),
+            None => node(&role, &self.dir, threads)?,
+        })?;
         self.nodes.push(Running {
             name,
             process,

@@ -59,7 +59,7 @@ pub(crate) fn this(role: &str) -> Res<Command> {
 }
 
 /// The command that starts a bench in a role.
-pub(crate) fn in_role(program: &Path, role: &str) -> Command {
+fn in_role(program: &Path, role: &str) -> Command {
     let mut command = Command::new(program);
     command.env(ROLE, role);
     // The program sets this, too.
@@ -67,9 +67,15 @@ pub(crate) fn in_role(program: &Path, role: &str) -> Command {
     command
 }
 
-/// Completes a command whose role is a node of the product. The node has its files in `dir`, and so finds only the nodes
+/// The command that starts a node of the product in that role. The node has its files in `dir`, and so finds only the nodes
 /// there. Without `threads`, it has as many threads as there are processors.
-pub(crate) fn as_node(mut command: Command, dir: &Path, threads: Option<usize>) -> Command {
+pub(crate) fn node(role: &str, dir: &Path, threads: Option<usize>) -> Res<Command> {
+    Ok(node_of(&std::env::current_exe()?, role, dir, threads))
+}
+
+/// The command that starts such a node from the bench `program`.
+pub(crate) fn node_of(program: &Path, role: &str, dir: &Path, threads: Option<usize>) -> Command {
+    let mut command = in_role(program, role);
     command
         .env("STATEKEEPER_DATA", dir.join("run"))
         .env("HOME", dir);

@@ -56,7 +56,7 @@ pub(super) struct Driver {
     ports: Ports,
     /// The handlers that wait for a backup, by token. The part limits their number, and answers each of them.
     handlers: Slab<oneshot::Sender<()>>,
-    /// Who waits until the part has nothing left to do: the node's hand-over, and one wave of a stop of all.
+    /// The driver answers these ports when the part is quiet. The hand-over has one at most, and so has a stop of all.
     quiet: Vec<oneshot::Sender<()>>,
     listing: Option<Listing>,
     /// The cut for the disk that is under way.

@@ -26,7 +26,7 @@ const ORDERED_MAX: Millis = Millis(3_000);
 pub(super) struct Stop {
     /// Since when this node has no clients any more.
     since: Option<Millis>,
-    /// None before that, and once this node hands over: then it starts no cast of a peer, and may be gone at any moment.
+    /// The waves begin at that time. A node that hands over drops them: it starts no cast of a peer, and may be gone at any moment.
     waves: Option<Waves>,
     is_ordered: bool,
     /// What the driver was told last.
@@ -95,7 +95,7 @@ impl Stop {
         }
     }
 
-    /// What this node does next while all members stop. A member that is in no wave stops at once, and nobody waits for it.
+    /// Decides this node's next step in a stop of all. A member that is in no wave stops at once, and nobody waits for it.
     fn step(&mut self, waited: Millis, rounds: &Rounds, planted: Planted) -> Option<Step> {
         let Some(waves) = self.waves.as_mut().filter(|_| waited < ORDERED_MAX) else {
             return Some(Step::Stop);

@@ -20,19 +20,19 @@ pub const CHAIN_MAX: u8 = 16;
 
 const LAST: u8 = CHAIN_MAX + 2;
 
-/// How far a node is that stops together with all members.
+/// The progress of one node in a stop of all.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Waves {
     wave: u8,
     awaits_quiet: bool,
 }
 
-/// What such a node does next.
+/// The next step of a node in a stop of all.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
-    /// It waits until it is quiet, and then calls [`Waves::on_quiet`].
+    /// The node waits until none of its casts is open, and then calls [`Waves::on_quiet`].
     AwaitQuiet,
-    /// It stops.
+    /// All members are in the last wave, so the node stops.
     Stop,
 }
 
