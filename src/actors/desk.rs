@@ -17,7 +17,7 @@ use crate::protocol::view::{Restored, View};
 use super::journal::TARGET;
 use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
 use super::shared::Shared;
-use super::writer::Order;
+use super::writer::{Order, Writer};
 
 /// What waits for the disks. Each port belongs to a client whose call was admitted, and is dropped when the client has given up.
 #[derive(Default)]
@@ -74,21 +74,28 @@ impl Desk {
             Effect::Cut(cut) => Order::Cut(cut),
             Effect::Restore {
                 has_disk,
+                has_previous,
                 has_memory,
                 off_disk,
             } => {
-                let loaded = self.loaded.take().filter(|_| has_disk);
+                let mut loaded = self.loaded.take();
+                let empty = || vec![Stock::default(); PARTS];
+                let previous = loaded.as_mut().filter(|_| has_previous);
+                let previous = previous.map_or_else(empty, |it| take(&mut it.previous));
+                let loaded = loaded.filter(|_| has_disk);
                 if let Some(restored) = view.restored() {
                     tell_restored(shared, restored, loaded.as_deref(), has_memory);
                 }
                 loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
-                let stocks = loaded.map_or_else(|| vec![Stock::default(); PARTS], |it| it.stocks);
-                for (part, stock) in shared.parts.iter().zip(stocks) {
+                let stocks = loaded.map_or_else(empty, |it| it.stocks);
+                for ((part, mut stock), previous) in shared.parts.iter().zip(stocks).zip(previous) {
+                    stock.merge(previous);
                     let stock = Box::new(stock.for_part(&off_disk, has_memory));
                     part.inbox.push(ToPart::Restore(stock));
                 }
                 return;
             }
+            Effect::Stalled => return shared.writer().into_iter().for_each(Writer::mark_stalled),
             Effect::Purged(epoch) => return shared.for_all_parts(|| ToPart::Purged(epoch)),
             Effect::Sure(is_on_disk) => {
                 for port in self.asked.take().into_iter().flatten() {

@@ -194,17 +194,20 @@ pub(crate) struct Loaded {
     pub(super) contents: Contents,
     /// The records of each part.
     pub(super) stocks: Vec<Stock>,
-    /// How many servers of each type they have.
+    /// The records of the previous stores, for each part.
+    pub(super) previous: Vec<Stock>,
+    /// How many servers of each type `stocks` have.
     pub(super) servers: BTreeMap<Kind, u64>,
 }
 
 impl Loaded {
-    pub(super) fn new(contents: Contents, stocks: Vec<Stock>) -> Self {
+    pub(super) fn new(contents: Contents, stocks: Vec<Stock>, previous: Vec<Stock>) -> Self {
         let mut servers = BTreeMap::new();
         stocks.iter().for_each(|stock| stock.count(&mut servers));
         Self {
             contents,
             stocks,
+            previous,
             servers,
         }
     }

@@ -112,6 +112,9 @@ impl Writer {
         let _ = self.orders.send(order);
     }
 
+    /// Marks the store as one that lacks changes, since its cut is late.
+    pub(crate) fn mark_stalled(&self) {}
+
     /// How many bytes the records take.
     pub(crate) fn bytes(&self) -> u64 {
         self.gauges.bytes.load(Relaxed)
@@ -217,7 +220,7 @@ impl Thread {
             Entry::Note(_) => {}
         };
         match self.clear().and_then(|()| self.store.read(take)) {
-            Ok(contents) => Some(Box::new(Loaded::new(contents, stocks))),
+            Ok(contents) => Some(Box::new(Loaded::new(contents, stocks, vec![Stock::default(); PARTS]))),
             Err(error) => {
                 warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
                 None

@@ -288,6 +288,7 @@ fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
         generation,
         has_records: dice.percent(50),
         has_refused: dice.percent(20),
+        ..Found::default()
     };
     Folder {
         has_memory: dice.percent(50),

@@ -269,6 +269,7 @@ impl Process {
             Effect::Cut(_) => self.disks.handle(self.now, Input::NotWritten),
             Effect::Purged(_) => self.is_purged = true,
             Effect::Sure(is_sure) => (self.sure, self.is_sure) = (None, is_sure),
+            Effect::Stalled => {}
             Effect::AwaitQuiet | Effect::End(_) => unreachable!("nobody tells a node to stop"),
         }
     }

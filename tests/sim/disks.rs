@@ -167,6 +167,7 @@ impl Cluster {
                 has_disk,
                 has_memory,
                 off_disk,
+                ..
             } => {
                 let mut stocks = std::mem::take(&mut process.writer.stocks);
                 stocks.retain(|_| has_disk);
@@ -183,6 +184,7 @@ impl Cluster {
             }
             Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
             Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
+            Effect::Stalled => {}
             Effect::AwaitQuiet | Effect::End(_) => {
                 self.books.violate("a node ends that nobody has told to")
             }

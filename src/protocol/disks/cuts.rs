@@ -140,6 +140,7 @@ impl Cuts {
         self.attach(now, view);
         out.push(Effect::Restore {
             has_disk,
+            has_previous: false,
             has_memory: restored.memories.contains(me),
             off_disk: self.note().off_disk.clone(),
         });

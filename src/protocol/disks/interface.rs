@@ -45,6 +45,8 @@ pub enum Effect {
     Restore {
         /// Whether the records of the disk count. If not, the stocks are dropped.
         has_disk: bool,
+        /// Whether the records of the previous stores count.
+        has_previous: bool,
         /// Whether what the parts have in memory counts.
         has_memory: bool,
         /// The server types that must not come back from a disk.
@@ -59,6 +61,8 @@ pub enum Effect {
     },
     /// Write what has changed, then the note, and sync. The answer is [`Input::Written`] or [`Input::NotWritten`].
     Cut(Box<Cut>),
+    /// The cut that is under way is late. Mark the store as one that lacks changes, without waiting for that cut.
+    Stalled,
     /// Tell the parts that no disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// Whether the answers of the last [`Input::Sure`] are on disk. If not, nobody knows whether they will be.

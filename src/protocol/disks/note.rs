@@ -80,6 +80,12 @@ pub struct Found {
     pub has_records: bool,
     /// Whether the disk has refused the last cut. Then its node may have been in later views than the note knows.
     pub has_refused: bool,
+    /// Whether some entries cannot be read. One of them may have removed a record, so the store could revive a deleted actor.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub is_damaged: bool,
+    /// The least [`Note::purged`] of the previous stores, which this one replaces. A damaged one counts as 0. None if they have no records.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub previous: Option<Epoch>,
 }
 
 /// A node's folder, as the node shows it to the others.
@@ -127,6 +133,11 @@ impl Note {
     /// Whether the folder was in that cluster.
     pub fn is_of(&self, cluster: ClusterId) -> bool {
         self.mark().is_some_and(|mark| mark.cluster == cluster)
+    }
+
+    /// Whether the previous stores may be deleted once this note is durable: all copies of its view are on the disks, and no loss is open.
+    pub fn supersedes_previous(&self) -> bool {
+        self.base == self.epoch && self.losses.is_empty()
     }
 
     /// The members of its view.

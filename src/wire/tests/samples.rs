@@ -83,6 +83,7 @@ fn folder() -> Folder {
         generation: Epoch(5),
         has_records: true,
         has_refused: true,
+        ..Found::default()
     };
     Folder {
         is_read: Some(true),

@@ -131,7 +131,7 @@ impl Inventory {
 
     /// Remembers from now on what the disk lacks. It has all slots that are here now.
     pub(super) fn follow_changes(&mut self) {
-        self.derived.changes = Some(Box::default());
+        self.derived.changes.get_or_insert_default();
     }
 
     pub(super) fn changes(&self) -> Option<&Changes> {

@@ -29,6 +29,18 @@ impl Stock {
         self.inventory.remove(key);
     }
 
+    /// Adds the records of another store, and keeps the later of two copies. The next cut writes those that it takes.
+    pub fn merge(&mut self, other: Self) {
+        self.inventory.follow_changes();
+        for (key, slot) in other.inventory.into_slots() {
+            let (gen_, ver) = slot.version();
+            let own = self.inventory.table().get(&key);
+            if own.is_none_or(|own| own.version() < (gen_, ver)) {
+                self.put(&key, gen_, ver, slot.data());
+            }
+        }
+    }
+
     /// Adds to `counts` how many servers of each type the stock has.
     pub fn count(&self, counts: &mut BTreeMap<Kind, u64>) {
         for (key, slot) in self.inventory.table().contents() {
