@@ -234,8 +234,9 @@ pub enum CallError {
     /// This node waits for others that run, but have another cookie. Not carried out.
     #[error("suspended: another cookie is in use on {}; start all nodes with the same cookie file", names(.0))]
     OtherCookie(Vec<NodeName>),
-    /// More nodes vanished at once than the backups survive, and no operator has accepted the loss yet. Not carried out.
-    #[error("refused, something may be lost{}: 'accept_loss' goes on without it; nodes with disks bring it back when they start", with(.0))]
+    /// More nodes vanished at once than the backups survive, and no operator has accepted the loss yet. Not carried out. With
+    /// disks, only the calls and lists fail that need the [missing nodes](crate::ViewInfo::missing_nodes), and only until these are back.
+    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", with(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node leaves or has left. Not carried out; ask another node.
     #[error("this node is leaving; ask another node")]

@@ -25,15 +25,24 @@ pub struct ViewInfo {
     pub hosts: BTreeMap<String, Vec<NodeName>>,
     /// What this node is doing.
     pub status: Status,
-    /// The nodes that this node waits for while it answers nobody.
+    /// The nodes that this node waits for while it answers nobody, and the [missing nodes](Self::missing_nodes).
     pub waiting_for: Vec<NodeName>,
     /// Nodes in `waiting_for` that run, but with another cookie than this node.
     pub other_cookie: Vec<NodeName>,
-    /// Possible losses: the epoch, and the nodes that vanished at once. The data that only these nodes had is lost.
+    /// Possible losses: the epoch, and the nodes that vanished at once. The data that only these nodes had is lost, unless they are
+    /// [missing nodes](Self::missing_nodes), whose disks are waited for.
     pub possible_loss: Vec<(Epoch, Vec<NodeName>)>,
 }
 
 impl ViewInfo {
+    /// The nodes whose disks may have the only copy of some actors, while this node serves the other actors. Calls to those actors fail
+    /// with [`CallError::PossibleLoss`](crate::CallError::PossibleLoss), and lists are incomplete, until the nodes are back.
+    pub fn missing_nodes(&self) -> Vec<NodeName> {
+        let is_lost = |name: &&NodeName| self.possible_loss.iter().any(|(_, it)| it.contains(name));
+        let awaited = self.waiting_for.iter().filter(|_| self.status.answers());
+        awaited.filter(is_lost).cloned().collect()
+    }
+
     /// What that view tells, for a node that does nothing yet.
     pub(crate) fn of(view: &View) -> Self {
         let name = |id: &NodeId| id.name.clone();
@@ -139,6 +148,10 @@ impl fmt::Display for ViewInfo {
             writeln!(f, "{server_type}: only on {}", list(hosts))?;
         }
         write!(f, "state: {}", word(self.status))?;
+        let missing = self.missing_nodes();
+        if !missing.is_empty() {
+            write!(f, "\nPOSSIBLE LOSS: {}", outage(&missing))?;
+        }
         if !self.waiting_for.is_empty() {
             write!(f, "\nwaiting for: {}", list(&self.waiting_for))?;
         }
@@ -155,7 +168,8 @@ impl fmt::Display for ViewInfo {
                 "\nanother cookie: {nodes}; start all nodes with the same cookie file"
             )?;
         }
-        for (epoch, nodes) in &self.possible_loss {
+        let is_over = |nodes: &[NodeName]| !nodes.iter().any(|it| missing.contains(it));
+        for (epoch, nodes) in self.possible_loss.iter().filter(|(_, it)| is_over(it)) {
             let (epoch, nodes) = (epoch.0, list(nodes));
             write!(
                 f,
@@ -199,6 +213,16 @@ impl fmt::Display for TimerInfo {
         self.every
             .map_or(Ok(()), |every| write!(f, ", every {every:?}"))
     }
+}
+
+/// Says what it means that these nodes are missing, and what to do.
+pub(crate) fn outage(missing: &[NodeName]) -> String {
+    let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
+    format!(
+        "some actors are unavailable, since their latest state may be only on the disks of {}; all others are served; start these nodes with their data directories, and the actors come back; if they are gone for good, 'forget {}' or 'accept_loss' gives their data up",
+        names.join(", "),
+        names.join(" ")
+    )
 }
 
 /// The word for the status of a node.

@@ -41,7 +41,7 @@ use crate::actors::shared::{CONTROL_LANE, Shared};
 use crate::actors::solo::{self, SoloActor};
 use crate::actors::writer::Writer;
 use crate::call::{self, Calls};
-use crate::config::Config;
+use crate::config::{Config, OnPossibleLoss};
 use crate::disk::{Limit, Store};
 use crate::door::{Answer, Door, Question};
 use crate::encoding;
@@ -181,6 +181,18 @@ impl NodeBuilder {
         self
     }
 
+    /// Gives up the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does. The actors that only they had then begin
+    /// anew, and the alarm stays until [`Node::accept_loss`]. This suits caches and sessions. By default these actors wait for the nodes or
+    /// for an operator, however long that takes.
+    ///
+    /// Set it on all nodes: the shortest limit counts. It needs a majority, and cannot be combined with
+    /// [`Refuse`](crate::config::OnPossibleLoss::Refuse).
+    #[must_use]
+    pub fn give_up_after(mut self, limit: Duration) -> Self {
+        self.platform.give_up_after = Some(limit);
+        self
+    }
+
     /// Makes the end of the node take all that its disk has not synced, as a power cut may.
     #[doc(hidden)]
     #[must_use]
@@ -303,6 +315,10 @@ impl NodeBuilder {
         } = self;
         config.check()?;
         platform.check(!config.connect.is_empty())?;
+        if platform.give_up_after.is_some() && config.on_possible_loss == OnPossibleLoss::Refuse {
+            let both = "a node cannot both refuse a loss and give missing disks up; leave out --give-up-after (NodeBuilder::give_up_after), or --on-possible-loss refuse";
+            return Err(StartError::Other(both.to_owned()));
+        }
         warn_if_fatal();
         let mut known: HashMap<Kind, Arc<dyn ServerType>> = HashMap::new();
         for (kind, server) in types {
@@ -494,6 +510,9 @@ impl Node {
             }
             if let Some(patience) = platform.patience {
                 machine = machine.with_patience(Millis(crate::clock::ms_of(patience)));
+            }
+            if let Some(limit) = platform.give_up_after {
+                machine = machine.with_give_up_after(Millis(crate::clock::ms_of(limit)));
             }
             Box::pin(node.begin(machine, runners, places, claim)).await
         };
@@ -882,7 +901,8 @@ impl Node {
     }
 
     /// Vouches that the processes of `names` (short or whole) are gone for good, so that nobody waits for them any more, nor for their
-    /// folders. A node that runs without its folder can be forgotten, too: it goes on as a newcomer.
+    /// folders. A node that runs without its folder can be forgotten, too: it goes on as a newcomer. When all
+    /// [missing nodes](ViewInfo::missing_nodes) are forgotten, the actors that only they had begin anew.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -909,11 +929,11 @@ impl Node {
     }
 
     /// Accepts the loss of the data that only the vanished nodes had. This node, and the nodes that it reaches, then answer
-    /// again. This is needed only where nodes [refuse](crate::config::OnPossibleLoss::Refuse) to answer after a possible loss. Where they
-    /// have gone on, it ends their reports of the loss.
+    /// again where they [refuse](crate::config::OnPossibleLoss::Refuse) or wait for disks, and the actors that wait for
+    /// [missing nodes](ViewInfo::missing_nodes) begin anew. Where the nodes have gone on, it ends their reports of the loss.
     ///
     /// # Errors
-    /// [`Failure::NoLoss`].
+    /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`] without a majority.
     pub async fn accept_loss(&self) -> Result<(), Failure> {
         let (port, answer) = oneshot::channel();
         self.shared.members.push(ToMembers::AcceptLoss { port });

@@ -91,12 +91,18 @@ impl Shared {
                 }
                 CallError::Full
             }
+            Answer::Unavailable => self.unavailable(),
             Answer::Leaving => CallError::Leaving,
             Answer::NotHosted => CallError::NotHosted,
             Answer::NotServing => self.not_serving(),
             Answer::Condemned(request) => CallError::Crashed(self.crash_of(request)),
             Answer::Unknown | Answer::Reply(_) | Answer::Elsewhere(_) => CallError::Lost,
         }
+    }
+
+    /// The error for a key or a list that waits for missing members.
+    pub(crate) fn unavailable(&self) -> CallError {
+        CallError::PossibleLoss(self.info.borrow().missing_nodes())
     }
 
     /// The report for a condemned request, if no other node is left that could make it.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::info::ViewInfo;
+use crate::info::{self, ViewInfo};
 use crate::protocol::members::Status;
 use crate::protocol::types::{NodeId, NodeName};
 use crate::protocol::view::View;
@@ -57,15 +57,35 @@ pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> 
             "this node is in a cluster now: {members}"
         )));
     }
-    let known = before.info.possible_loss.as_slice();
-    let losses = now.info.possible_loss.iter();
-    lines.extend(losses.filter(|loss| !known.contains(loss)).map(|(_, nodes)| {
-        let nodes = names(nodes);
-        Line::Trouble(format!(
-            "possible loss: {nodes} vanished at once, and with them each server that had its owner and all its backups there"
-        ))
-    }));
+    lines.extend(losses(before, now));
     lines.extend(change(&before.info, &now.info));
+    lines
+}
+
+/// The lines for possible losses that are new, and for outages that begin or end.
+fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
+    let is_outage = |seen: &Seen, epoch| seen.view.outages().iter().any(|it| it.since == epoch);
+    let mut lines = Vec::new();
+    for loss @ (epoch, nodes) in &now.info.possible_loss {
+        let (is_new, list) = (!before.info.possible_loss.contains(loss), names(nodes));
+        let text = match (is_outage(before, *epoch), is_outage(now, *epoch)) {
+            (false, true) => info::outage(nodes),
+            (true, false) => format!(
+                "the disks of {list} are given up; the actors that only they had begin anew"
+            ),
+            (false, false) if is_new => format!(
+                "{list} vanished at once, and with them each server that had its owner and all its backups there"
+            ),
+            (false, false) | (true, true) => continue,
+        };
+        lines.push(Line::Trouble(format!("possible loss: {text}")));
+    }
+    let is_same_cluster = before.view.cluster == now.view.cluster;
+    if is_same_cluster && !before.view.outages().is_empty() && now.view.outages().is_empty() {
+        lines.push(Line::News(
+            "no actor waits for a missing node any more".to_owned(),
+        ));
+    }
     lines
 }
 
@@ -98,7 +118,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         return begins.then(|| Line::News("this node answers requests".to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
-        let text = "this node answers nobody: the cluster waits for the folders of the lost nodes";
+        let text = "this node answers nobody: the cluster waits for the folders of the lost nodes, and reads them";
         return Some(Line::Trouble(text.to_owned()));
     }
     if now.status == before.status {

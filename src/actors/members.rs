@@ -623,6 +623,8 @@ fn why_of(wait: Wait) -> Why {
         Wait::Absent(Absence::NotThere) => Why::HasFolder,
         Wait::Absent(Absence::OtherFolder) => Why::OtherFolder,
         Wait::Absent(Absence::OldCopy) => Why::OldFolder,
+        Wait::Absent(Absence::Outdated) => Why::OutdatedStore,
+        Wait::Absent(Absence::Damaged) => Why::DamagedStore,
         Wait::IsForeign => Why::OtherCluster,
         Wait::Reads => Why::ReadsFolder,
         Wait::HasSameFolder => Why::SameFolder,

@@ -119,11 +119,7 @@ impl SoloActor {
                 let restored = Restored {
                     epoch: last.after_stop(rand::random(), &shared.me()),
                     disks: vec![shared.me()],
-                    memories: Vec::new(),
-                    holders: Vec::new(),
-                    behind: Vec::new(),
-                    missing: Vec::new(),
-                    is_lossy: false,
+                    ..Restored::default()
                 };
                 self.install(s, s.view.clone().with_restored(restored));
             }

@@ -220,7 +220,11 @@ impl Thread {
             Entry::Note(_) => {}
         };
         match self.clear().and_then(|()| self.store.read(take)) {
-            Ok(contents) => Some(Box::new(Loaded::new(contents, stocks, vec![Stock::default(); PARTS]))),
+            Ok(contents) => Some(Box::new(Loaded::new(
+                contents,
+                stocks,
+                vec![Stock::default(); PARTS],
+            ))),
             Err(error) => {
                 warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
                 None

@@ -62,6 +62,10 @@ pub(crate) enum Why {
     OtherFolder,
     /// The node is there, and its folder has less than it had.
     OldFolder,
+    /// The node is there, and its store is needed, but could revive deleted actors.
+    OutdatedStore,
+    /// The node is there, and its store is needed, but some of its entries cannot be read.
+    DamagedStore,
     /// The node is there, with the data directory of another cluster.
     OtherCluster,
     /// The node is there, and reads its folder.
@@ -100,11 +104,19 @@ impl Why {
             Self::HasFolder => "the newest state may be in a folder that is not here".to_owned(),
             Self::OtherFolder => "the folder is empty, or is another one than before".to_owned(),
             Self::OldFolder => "the folder is an old copy, or has lost its records".to_owned(),
+            Self::OutdatedStore => {
+                "the store is older than the others, and has actors that these may lack".to_owned()
+            }
+            Self::DamagedStore => {
+                "the store is damaged, and has actors that the others may lack".to_owned()
+            }
             Self::OtherCluster => {
                 "the data directory there is of another cluster than the one here".to_owned()
             }
             Self::ReadsFolder => "the folder is still being read".to_owned(),
-            Self::SameFolder => "a member has a copy of this node's folder".to_owned(),
+            Self::SameFolder => {
+                "that node has a copy of this node's folder, as on a cloned machine".to_owned()
+            }
             Self::DiskGivenUp => "the answer must be on a disk that takes nothing".to_owned(),
         }
     }
@@ -137,7 +149,8 @@ impl Why {
             Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder (a backup must replace the folders of all nodes)"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadsFolder => "wait a moment".to_owned(),
-            Self::SameFolder => "start this node with an empty data directory".to_owned(),
+            Self::SameFolder => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
+            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }
     }
@@ -162,6 +175,8 @@ impl Why {
             | Self::SameName
             | Self::Clock
             | Self::TooFew { .. }
+            | Self::OutdatedStore
+            | Self::DamagedStore
             | Self::ReadsFolder
             | Self::SameFolder
             | Self::DiskGivenUp => false,
@@ -174,6 +189,8 @@ impl Why {
             self,
             Self::OtherFolder
                 | Self::OldFolder
+                | Self::OutdatedStore
+                | Self::DamagedStore
                 | Self::OtherCluster
                 | Self::ReadsFolder
                 | Self::SameFolder

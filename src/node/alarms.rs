@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::actors::shared::Shared;
 use crate::error::{CallError, waits_for};
-use crate::info::ViewInfo;
+use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::members::Status;
 use crate::protocol::types::{Millis, NodeName};
@@ -125,7 +125,9 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
 fn possible_loss(view: &ViewInfo) -> Option<String> {
     let vanished = view.possible_loss.iter().flat_map(|(_, nodes)| nodes);
     let vanished = Vec::from_iter(vanished.map(NodeName::as_str)).join(", ");
+    let missing = view.missing_nodes();
     match view.status {
+        _ if !missing.is_empty() => Some(info::outage(&missing)),
         Status::Refusing => Some(
             "this node answers nobody, since something may be lost; start the lost nodes if they have disks, or type 'accept_loss'".to_owned(),
         ),

@@ -57,7 +57,7 @@ const COMMANDS: [(&str, &str); 17] = [
     ("forget NAME", "vouches that a node is gone for good"),
     (
         "accept_loss",
-        "goes on where nodes refuse since something may be lost",
+        "goes on without what may be lost, and ends the alarm",
     ),
     (
         "wait_safe",

@@ -9,7 +9,7 @@ use super::Node;
 use crate::actors::messages::{ToDisks, ToMembers};
 use crate::actors::sure;
 use crate::error::{DiskError, Stopped, waits_for};
-use crate::info::DiskInfo;
+use crate::info::{self, DiskInfo};
 use crate::protocol::disks::{GIVEN_UP_AFTER, Input, Standing};
 use crate::protocol::members::Status;
 
@@ -43,7 +43,7 @@ impl Node {
         self.disks().into_iter().find(|it| it.node == *self.name())
     }
 
-    /// Waits until the next node may be stopped: this node serves, all copies are in place, and each member that has a disk has its
+    /// Waits until the next node may be stopped: this node serves all actors, all copies are in place, and each member that has a disk has its
     /// copies there. If all have one, they also have each change from before this call. In a rolling restart,
     /// call this on the node that was started last.
     ///
@@ -123,7 +123,9 @@ impl Node {
         let (disks, backups) = (self.disks(), self.shared.tally.backups.load(Relaxed));
         let lacks =
             |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);
+        let missing = view.missing_nodes();
         Some(match view.status {
+            _ if !missing.is_empty() => info::outage(&missing),
             Status::Serving if !disks.is_empty() && epoch != view.epoch => {
                 "the view changes".to_owned()
             }

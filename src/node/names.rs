@@ -23,7 +23,8 @@ use super::Node;
 ///
 /// # Errors
 /// [`CallError::Key`] if a prefix or a name is longer than 255 bytes, or has control characters. All other errors are
-/// [temporary](CallError::is_temporary).
+/// [temporary](CallError::is_temporary). While nodes are [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends
+/// with [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
 #[derive(Clone)]
 pub struct Names {
     shared: Arc<Shared>,
@@ -130,14 +131,19 @@ impl Names {
             return stream::iter([Err(CallError::Key(reason))]).boxed();
         }
         let (shared, kind) = (Arc::clone(&self.shared), self.kind);
-        let ranges = stream::try_unfold((0, 0), move |(part, from)| {
+        let ranges = stream::try_unfold((0, 0, false), move |(part, from, is_incomplete)| {
             let (shared, selection) = (Arc::clone(&shared), selection.clone());
             async move {
                 if part == PARTS {
-                    return Ok(None);
+                    return if is_incomplete {
+                        Err(shared.unavailable())
+                    } else {
+                        Ok(None)
+                    };
                 }
                 let page = shared.keys(part, kind, from, selection).await?;
-                let next = next_range(part, page.to);
+                let (part, from) = next_range(part, page.to);
+                let next = (part, from, is_incomplete || page.is_incomplete);
                 Ok(Some((page, next)))
             }
         });

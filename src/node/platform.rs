@@ -20,6 +20,8 @@ pub(super) struct Platform {
     pub(super) disk: Disk,
     /// How long the node goes on answering when it is told to leave.
     pub(super) drain: Duration,
+    /// How long the node waits for stores that are needed. None: until an operator gives them up.
+    pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a folder if the others have everything.
     pub(super) patience: Option<Duration>,
 }

@@ -180,6 +180,20 @@ defects! {
     AnswersFirst,
     /// Survivors that are no majority go on without the folders of the others.
     SurvivorsGoOn,
+    /// All keys are served during an outage.
+    OutageIgnored,
+    /// Any copy of a key counts as its latest version during an outage.
+    AnyCopyProves,
+    /// An outage knows only the ranking of the last complete barrier, and not those of the views since.
+    FirstRankingOnly,
+    /// Tombstones are dropped during an outage.
+    HorizonMovesInOutage,
+    /// An outage is given up after a minute.
+    TimeGivesUp,
+    /// A node that joins deletes its store before the new one is durable.
+    JoinerEmpties,
+    /// A cold start after a loss leaves out the stores that could revive deleted actors.
+    OutdatedLeftOut,
     /// In a stop of all, a node begins its next wave without waiting for the others.
     WavesAlone,
     /// Votes do not wait until the promises to the evicted ran out.
@@ -282,7 +296,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 86);
+        assert_eq!(Defect::ALL.len(), 93);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

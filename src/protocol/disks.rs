@@ -38,6 +38,7 @@ mod tests;
 mod waves;
 
 use super::defect::{Defect, Planted};
+use super::outage::Loss;
 use super::types::{Epoch, Millis, NodeId};
 use super::view::View;
 use cuts::Cuts;
@@ -123,7 +124,7 @@ impl Disks {
     }
 
     /// Has the next cuts note these possible losses, if the folder follows the memory of this life.
-    pub fn note_losses(&mut self, losses: &[(Epoch, Vec<NodeId>)]) {
+    pub fn note_losses(&mut self, losses: &[Loss]) {
         if let Some(cuts) = self.cuts.as_mut().filter(|it| it.is_attached()) {
             losses.clone_into(&mut cuts.note_mut().losses);
         }
@@ -152,7 +153,7 @@ impl Disks {
     pub fn drive(&mut self, now: Millis, view: &View, out: &mut Vec<Effect>) -> Vec<NodeId> {
         let (rounds, planted) = (&mut self.rounds, self.planted);
         if let Some(cuts) = &mut self.cuts {
-            cuts.look_at_clock(now);
+            cuts.look_at_clock(now, out);
             self.settling.drive(view, cuts, rounds, planted, out);
         }
         let is_synced = self.settling.is_synced();
@@ -180,6 +181,17 @@ impl Disks {
     pub fn progress_for(&mut self, now: Millis, to: &NodeId) -> Option<Progress> {
         let own = self.is_on().then(|| self.own_progress(now))?;
         Some(self.rounds.progress_for(to, own))
+    }
+
+    /// Hurries a cut that has all that the memory has now. Returns its number, unless the disk takes no cut.
+    pub fn flush(&mut self) -> Option<u64> {
+        let cuts = self.cuts.as_mut().filter(|_| !self.waited)?;
+        (cuts.is_attached() && !cuts.is_given_up()).then(|| cuts.hurry())
+    }
+
+    /// Whether the cut of that number is on disk.
+    pub fn has_written(&self, cut: u64) -> bool {
+        self.cuts.as_ref().is_some_and(|cuts| cuts.has_written(cut))
     }
 
     /// Keeps the folder for the next life of this node. Its memory is gone, so nothing is written until it is a member again.
@@ -220,7 +232,7 @@ impl Disks {
         self.stop.is_ordered()
     }
 
-    /// Whether the disks have all copies of the installed `view`, so that a newcomer may empty its folder. None while that is to come.
+    /// Whether the disks have all copies of the installed `view`, so that a newcomer may replace its store. None while that is to come.
     /// It never comes if too many disks are given up.
     pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
         let own = self.attached_progress(now);

@@ -25,7 +25,7 @@
 //! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
 //! | the slots, with the copies that they lack | `slots`, and within it `fit`, `sweep`, `healing`, `blanks`, `changes`, `stock` |
 //! | what waits, and its limits | `books`, `wanted`, `parked` |
-//! | the view | `layout`, `barrier`, `context`, `checks` |
+//! | the view | `layout`, `proof`, `barrier`, `context`, `checks` |
 //! | vocabulary and containers, without rules | `messages`, `effect`, `store` |
 
 mod barrier;
@@ -47,6 +47,7 @@ mod messages;
 mod owner;
 mod parked;
 mod patch;
+mod proof;
 mod rest;
 mod routing;
 mod selection;
@@ -67,6 +68,7 @@ pub use machine::Engine;
 pub use messages::{
     Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
+pub use proof::Proof;
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{CutEnd, Holdings, PREFETCHED, Records, Stock, Walk};
 pub(super) use store::bases::Bases;

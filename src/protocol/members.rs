@@ -24,6 +24,7 @@
 //! | How does a node hear of a view, or of its eviction? | `news` |
 //! | Which settings are in force? | `terms` |
 //! | What may be lost with members that vanish? | `loss`, `copies` |
+//! | When does an outage begin and end? | `outages` |
 //! | When does a cluster go on from the folders of its members? | `restore` |
 //! | Which nodes does a node know, dial and write down? | `contacts`, `files` |
 //! | What do nodes without a common view tell each other? | `greetings` |
@@ -65,6 +66,7 @@ mod loss;
 mod machine;
 mod messages;
 mod news;
+mod outages;
 mod restore;
 mod serving;
 mod sound;

@@ -204,6 +204,7 @@ pub mod engine;
 pub mod growing;
 pub mod lease;
 pub mod members;
+pub mod outage;
 pub mod part;
 pub mod placement;
 pub mod ring;

@@ -20,8 +20,9 @@
 use smallvec::SmallVec;
 
 use super::defect::{Defect, Planted};
+use super::outage::Ranking;
 use super::site::{Distance, Site};
-use super::types::{Hosts, Key, Kind, Member, NodeId};
+use super::types::{Hosts, Key, Kind, NodeId};
 use super::view::View;
 
 /// How many members [`Placement::first`] finds without an allocation.
@@ -48,19 +49,36 @@ struct Place {
     site: Site,
 }
 
+impl Place {
+    fn new(id: &NodeId, hosts: Hosts, site: Option<Site>) -> Self {
+        Self {
+            seed: xxhash_rust::xxh3::xxh3_64(id.name.as_str().as_bytes()),
+            id: id.clone(),
+            hosts,
+            site: site.unwrap_or_default(),
+        }
+    }
+}
+
 impl Placement {
     /// The placement that `view` prescribes.
     pub fn of(view: &View) -> Self {
-        let place = |member: &Member| Place {
-            seed: xxhash_rust::xxh3::xxh3_64(member.id.name.as_str().as_bytes()),
-            id: member.id.clone(),
-            hosts: member.hosts.clone(),
-            site: member.site.unwrap_or_default(),
-        };
         let members = view.members.iter();
         let active = members.filter(|member| !view.leaving.contains(&member.id));
-        let active: Vec<Place> = active.map(place).collect();
+        let active = active.map(|it| Place::new(&it.id, it.hosts.clone(), it.site));
         let has_sites = view.members.iter().all(|member| member.site.is_some());
+        Self::new(active.collect(), has_sites)
+    }
+
+    /// The placement of an earlier view. It does not know which member hosted which actor type.
+    pub fn of_ranking(ranking: &Ranking) -> Self {
+        let members = ranking.members.iter();
+        let active = members.map(|(id, site)| Place::new(id, Hosts::ALL, *site));
+        let has_sites = ranking.members.iter().all(|(_, site)| site.is_some());
+        Self::new(active.collect(), has_sites)
+    }
+
+    fn new(active: Vec<Place>, has_sites: bool) -> Self {
         Self {
             is_uneven: has_sites && is_uneven(&active),
             has_sites,
@@ -296,7 +314,7 @@ pub(super) fn mix(x: u64) -> u64 {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::types::{ClusterId, Epoch};
+    use super::super::types::{ClusterId, Epoch, Member};
     use super::*;
 
     const KEYS: usize = 2_000;

@@ -162,7 +162,7 @@ impl fmt::Debug for NodeId {
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub enum OnPossibleLoss {
-    /// Report the loss, and go on with what is left.
+    /// Report the loss, and go on with what is left. With disks, the actors that may be only on the missing ones wait for them.
     #[default]
     Continue,
     /// Report the loss, and answer nobody until an operator has accepted it.
@@ -215,6 +215,9 @@ pub struct Member {
     /// The server types that it hosts, and that no member may write to its disk.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub off_disk: Vec<Kind>,
+    /// Whether it has a store, and knows the rules for [outages](super::outage). Releases up to 0.2.7 do not.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub knows_outages: bool,
     /// What later releases say of it.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
@@ -232,6 +235,7 @@ impl Member {
             site: None,
             folder: None,
             off_disk: Vec::new(),
+            knows_outages: false,
             later: Later::default(),
         }
     }

@@ -3,7 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::growing::{self, Later};
-use super::types::{ClusterId, Epoch, Mark, Member, NodeId, NodeName, Terms};
+use super::outage::{Absent, Loss, Outage, Ranking};
+use super::types::{ClusterId, Epoch, FolderId, Mark, Member, NodeId, NodeName, Terms};
+
+/// The most possible losses that are reported. The oldest one is dropped for a further one.
+pub(crate) const LOSSES_MAX: usize = 16;
 
 /// The membership of one epoch of one cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -35,13 +39,19 @@ pub struct Recovery {
     pub restored: Option<Restored>,
     /// The last epoch that went on after a possible loss.
     pub lost_at: Epoch,
+    /// The possible losses that no operator has accepted, oldest first. They count only in a view that [tracks them](View::tracks_losses).
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub losses: Vec<Loss>,
+    /// The outages of those losses whose stores may still come back.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub outages: Vec<Outage>,
     /// What later releases add.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
 }
 
 /// How a view went on from the folders.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Restored {
     /// Its epoch.
     pub epoch: Epoch,
@@ -57,6 +67,12 @@ pub struct Restored {
     pub missing: Vec<NodeId>,
     /// Whether some server may have had all its copies on these.
     pub is_lossy: bool,
+    /// The members whose previous stores count.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub previous: Vec<NodeId>,
+    /// How many changes each store had. A node that comes later and remembers more of them proves that these were old copies.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub changes: Vec<(FolderId, u64)>,
 }
 
 impl View {
@@ -186,5 +202,69 @@ impl View {
         let recovery = self.recovery.get_or_insert_default();
         (recovery.waits, recovery.restored) = (false, Some(restored));
         self
+    }
+}
+
+// The open losses.
+impl View {
+    /// Whether the view carries the open losses, and can have outages. If not, each member reports the losses that it has seen itself.
+    pub fn tracks_losses(&self) -> bool {
+        self.members.iter().all(|member| member.knows_outages)
+    }
+
+    /// See [`Recovery::losses`].
+    pub fn losses(&self) -> &[Loss] {
+        self.recovery.as_ref().map_or(&[], |it| &it.losses)
+    }
+
+    /// See [`Recovery::outages`].
+    pub fn outages(&self) -> &[Outage] {
+        self.recovery.as_ref().map_or(&[], |it| &it.outages)
+    }
+
+    /// Whether a member has brought that store back.
+    pub fn has_back(&self, absent: &Absent) -> bool {
+        absent.back.as_ref().is_some_and(|id| self.contains(id))
+    }
+
+    /// What decides where the copies are in this view.
+    pub fn ranking(&self) -> Ranking {
+        let has_sites = self.members.iter().all(|member| member.site.is_some());
+        let active = self
+            .members
+            .iter()
+            .filter(|it| !self.leaving.contains(&it.id));
+        let members = active.map(|it| (it.id.clone(), it.site.filter(|_| has_sites)));
+        Ranking {
+            backups: self.terms.backups,
+            members: members.collect(),
+        }
+    }
+
+    /// Adds a possible loss, unless the view has it already.
+    pub fn report_loss(&mut self, loss: Loss) {
+        let losses = &mut self.recovery.get_or_insert_default().losses;
+        if !losses.contains(&loss) {
+            losses.push(loss);
+            losses.drain(..losses.len().saturating_sub(LOSSES_MAX));
+        }
+    }
+
+    /// Puts `rest` in the place of the outage that began in the epoch `since`, if any. None ends the outage and its report: nothing is lost.
+    pub fn continue_outage(&mut self, since: Epoch, rest: Option<Outage>) {
+        self.give_up_outage(since);
+        let recovery = self.recovery.get_or_insert_default();
+        match rest {
+            Some(rest) => recovery.outages.push(rest),
+            None => recovery.losses.retain(|(epoch, _)| *epoch != since),
+        }
+        recovery.outages.sort();
+    }
+
+    /// Ends the outage that began in the epoch `since`. Its report stays until an operator accepts the loss.
+    pub fn give_up_outage(&mut self, since: Epoch) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.outages.retain(|it| it.since != since);
+        }
     }
 }

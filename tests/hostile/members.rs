@@ -271,6 +271,7 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
             behind: ids.to_vec(),
             missing: ids.to_vec(),
             is_lossy: dice.percent(50),
+            ..Restored::default()
         }),
         _ => view,
     }

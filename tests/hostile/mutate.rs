@@ -165,9 +165,10 @@ fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
         Msg::NotKnown(what) => what.token = number(dice, 3),
         Msg::ListKeys { token, from, .. } => (*token, *from) = (number(dice, 3), number(dice, 3)),
         Msg::Keys { token, page } => (*token, page.to) = (number(dice, 3), number(dice, 3)),
-        Msg::Inquire { key } | Msg::Full { key } | Msg::Changed { key } => {
-            *key = some_key(dice, all)
-        }
+        Msg::Inquire { key }
+        | Msg::Full { key }
+        | Msg::Unavailable { key }
+        | Msg::Changed { key } => *key = some_key(dice, all),
         Msg::Report { key, report } => match dice.between(0, 2) {
             0 => *key = some_key(dice, all),
             _ => *report = some_report(dice),
@@ -286,6 +287,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
         17 => Msg::Keys {
             token,
             page: Page {
+                is_incomplete: false,
                 to: number(dice, 3),
                 keys: vec![key; dice.between(0, 300) as usize],
                 count: number(dice, 3).checked_sub(1),

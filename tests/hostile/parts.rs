@@ -464,6 +464,7 @@ impl World {
                     Answer::Leaving => "leaving",
                     Answer::NotServing => "not serving",
                     Answer::Full => "full",
+                    Answer::Unavailable => "unavailable",
                     Answer::NotHosted => "not hosted",
                     Answer::Unknown => "unknown",
                     Answer::Condemned(_) => "condemned",

@@ -402,6 +402,7 @@ impl Content {
             | Msg::Locate { .. }
             | Msg::Located { .. }
             | Msg::Full { .. }
+            | Msg::Unavailable { .. }
             | Msg::Changed { .. }
             | Msg::ListKeys { .. }
             | Msg::Patch(_)

@@ -122,18 +122,10 @@ impl World {
             return None;
         }
         let leader = &self.process(each(there).next()?).me.id;
-        let restored = Restored {
-            epoch: roll
-                .last_epoch()
-                .max(epoch)
-                .after_stop(self.dice(config), leader),
-            disks: roll.disks(),
-            memories: roll.memories(),
-            holders: roll.holders(),
-            behind: roll.behind(),
-            missing: roll.left_out(),
-            is_lossy: roll.is_lossy(),
-        };
+        let waiting = &self.cluster.as_ref()?.view;
+        let epoch = roll.last_epoch().max(epoch);
+        let next = roll.restore(waiting, epoch.after_stop(self.dice(config), leader));
+        let restored = next.restored()?.clone();
         Some((restored, is_impatient))
     }
 

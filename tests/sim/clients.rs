@@ -363,6 +363,7 @@ impl Cluster {
             | Answer::Leaving
             | Answer::NotServing
             | Answer::Full
+            | Answer::Unavailable
             | Answer::NotHosted => {
                 self.note(|| format!("client {client}: operation {}: {answer:?}", call.op));
                 self.go_on(client, false);

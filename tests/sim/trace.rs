@@ -79,6 +79,7 @@ pub fn message(msg: &Msg) -> String {
             | Answer::Leaving
             | Answer::NotServing
             | Answer::Full
+            | Answer::Unavailable
             | Answer::NotHosted
             | Answer::Elsewhere(_)
             | Answer::Condemned(_)
@@ -95,6 +96,7 @@ pub fn message(msg: &Msg) -> String {
         | Msg::Inquire { .. }
         | Msg::Report { .. }
         | Msg::Full { .. }
+        | Msg::Unavailable { .. }
         | Msg::Changed { .. }
         | Msg::ListKeys { .. }
         | Msg::Patch(_)

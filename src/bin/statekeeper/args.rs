@@ -141,8 +141,8 @@ pub(crate) struct Args {
     )]
     pub(crate) backups: usize,
 
-    /// When more nodes vanished at once than the backups survive: go on with what is left, or refuse all requests until
-    /// 'accept_loss'; counts when all nodes were started with it
+    /// When more nodes vanished at once than the backups survive: go on with what is left (with disks, the players of the missing nodes
+    /// wait for them), or refuse all requests until 'accept_loss'; counts when all nodes were started with it
     #[arg(
         long,
         value_name = "POLICY",
@@ -151,6 +151,12 @@ pub(crate) struct Args {
         default_value = "continue"
     )]
     pub(crate) on_possible_loss: LossPolicy,
+
+    /// Give up the disks of missing nodes after so many milliseconds, so that the players that only they had begin anew; for caches and
+    /// sessions [default: wait for the nodes, or for 'forget']
+    #[arg(long, value_name = "MS", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
+        value_parser = |text: &str| number::<u64>(text, 0..=u64::MAX))]
+    pub(crate) give_up_after: Option<u64>,
 
     /// No shell: run until SIGTERM or SIGINT, then leave gracefully. So does a node whose standard input is closed or
     /// /dev/null, or that is started in the background of a terminal; --remsh attaches a shell
@@ -416,6 +422,9 @@ impl Args {
         if let Some(bytes) = self.disk_max {
             builder = builder.disk_max(bytes);
         }
+        if let Some(ms) = self.give_up_after {
+            builder = builder.give_up_after(Duration::from_millis(ms));
+        }
         builder
     }
 
@@ -481,6 +490,9 @@ impl Args {
         }
         if let Some(bytes) = self.disk_max {
             option("--disk-max", bytes.to_string().into());
+        }
+        if let Some(ms) = self.give_up_after {
+            option("--give-up-after", ms.to_string().into());
         }
         for (name, value) in [
             ("--backups", self.backups as u64),

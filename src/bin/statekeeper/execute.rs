@@ -78,7 +78,10 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         Command::Players { beginning, after } => {
             let most = if person { SHOWN_MAX } else { usize::MAX };
             match players::players(node, &beginning, after.as_deref(), most).await {
-                Ok(found) => Ok(render::players(&found, &beginning)),
+                Ok(found) => render::listed(
+                    render::players(&found, &beginning),
+                    found.missing.as_deref(),
+                ),
                 Err(failure) => Err(render::call_error(&failure)),
             }
         }

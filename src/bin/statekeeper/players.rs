@@ -10,8 +10,8 @@ use futures_util::TryStreamExt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::{
-    Answer, BoxError, CallError, CallId, Context, GenServer, LocalServer, Node, ReplyTo, Server,
-    Whereis,
+    Answer, BoxError, CallError, CallId, Context, GenServer, LocalServer, Node, NodeName, ReplyTo,
+    Server, Whereis,
 };
 use tokio::sync::Mutex;
 
@@ -222,6 +222,8 @@ pub(crate) struct Names {
     pub(crate) first: Vec<String>,
     /// How many come after these.
     pub(crate) more: usize,
+    /// The missing nodes, if the names are incomplete.
+    pub(crate) missing: Option<Vec<NodeName>>,
 }
 
 /// The players of the whole cluster whose names have this beginning, and come after that name: the first `most` of them.
@@ -236,7 +238,15 @@ pub(crate) async fn players(
     let _turn = TURN.lock().await;
     let mut all = node.keys::<Player>();
     let (mut first, mut more) = (BinaryHeap::new(), 0);
-    while let Some(name) = all.try_next().await? {
+    let mut missing = None;
+    let mut end = |error| match error {
+        CallError::PossibleLoss(nodes) if node.view().status.answers() => {
+            missing = Some(nodes);
+            Ok(None)
+        }
+        error => Err(error),
+    };
+    while let Some(name) = all.try_next().await.or_else(&mut end)? {
         if !name.starts_with(beginning) || after.is_some_and(|after| *name <= *after) {
             continue;
         }
@@ -247,7 +257,11 @@ pub(crate) async fn players(
         }
     }
     let first = first.into_sorted_vec();
-    Ok(Names { first, more })
+    Ok(Names {
+        first,
+        more,
+        missing,
+    })
 }
 
 /// The players that live on this node, sorted by name.

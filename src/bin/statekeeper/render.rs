@@ -165,6 +165,17 @@ pub(crate) fn players(found: &Names, beginning: &str) -> Vec<String> {
     lines
 }
 
+/// The lines of a list. If nodes are `missing`, they follow an error, so that no script takes them for all.
+pub(crate) fn listed(lines: Vec<String>, missing: Option<&[NodeName]>) -> Answer {
+    let Some(missing) = missing else {
+        return Ok(lines);
+    };
+    let nodes = Vec::from_iter(missing.iter().map(NodeName::as_str)).join(", ");
+    let why =
+        format!("this list is incomplete: it lacks the players that wait for {nodes}; see 'view'");
+    Err([vec![error(&why)], lines].concat().join("\n"))
+}
+
 /// The points of a player.
 pub(crate) fn points(player: &str, points: Option<i64>) -> Result<String, String> {
     points
@@ -395,6 +406,7 @@ mod tests {
     fn a_long_list_says_how_it_goes_on() {
         let found = Names {
             first: vec!["a".into(), "a b".into()],
+            missing: None,
             more: 3,
         };
         assert_eq!(

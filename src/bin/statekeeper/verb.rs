@@ -252,7 +252,7 @@ impl Verb {
                 erlang: "accept_loss().",
                 example: "accept_loss",
                 about: "goes on although something may be lost",
-                details: "Goes on where nodes refuse since something may be lost (--on-possible-loss refuse). Where they have gone on, it ends their notice POSSIBLE LOSS.",
+                details: "Goes on where nodes refuse since something may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: the players that only these had begin anew. Where they have gone on, it ends their notice POSSIBLE LOSS.",
             },
             Self::WaitSafe => Entry {
                 name: "wait_safe",

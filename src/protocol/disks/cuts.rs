@@ -3,13 +3,15 @@
 //! Rule: **Cuts** (disks).
 //!
 //! - *One cut at a time.* What changes meanwhile stays marked in the parts. So no queue grows while a disk hangs.
-//! - *A newcomer empties its folder.* It joins a cluster that has gone on without it, and its old records may be of servers that were
-//!   deleted since. If that cluster may have lost something, the records are set aside.
+//! - *A newcomer replaces its store.* It joins a cluster that has gone on without it, and its old records may be of actors that were
+//!   deleted since. They become a *previous* store, which is deleted when the new one has all its copies. If the cluster may lack some of
+//!   the records, they are set aside, and only an operator deletes them.
 //! - *A node writes nothing before it is a member*, since the folder may be needed as it is. In a view that waits for folders, a node
 //!   that has its memory writes one more cut. Then it reads, and writes nothing until the view goes on: the parts take what was read
 //!   for what the disk has.
 //! - *A disk that takes nothing for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it, and the other notes say that it is behind. It
 //!   counts again when it has caught up.
+//! - *A late cut leaves a mark in the store*, so that a cold start knows that more than the last second is missing.
 //!
 //! [`Cuts`] owns the next note, and knows the one on the disk.
 
@@ -17,11 +19,14 @@ use super::interface::{Cut, Effect};
 use super::note::{Folder, Found, Note, Seat};
 use super::progress::Progress;
 use crate::protocol::defect::{Defect, Planted};
-use crate::protocol::types::{Millis, NodeId};
+use crate::protocol::types::{Epoch, Millis, NodeId};
 use crate::protocol::view::{Restored, View};
 
 /// The time from one regular cut to the next. With a tick, the cut itself and its sync, a change is on disk within a second.
 const EVERY: Millis = Millis(380);
+
+/// After this time, a cut that is still under way is late.
+const STALLED_AFTER: Millis = Millis(3_000);
 
 /// After this time without a complete cut, a disk is given up.
 pub const GIVEN_UP_AFTER: Millis = Millis(10_000);
@@ -45,6 +50,8 @@ pub(super) struct Cuts {
     /// When the first cut since then was ordered.
     tried_at: Option<Millis>,
     has_failed: bool,
+    /// Whether the cut that is under way is late.
+    is_stalled: bool,
     is_given_up: bool,
     /// While the view waits for folders: since when, and the last cut before the folder is read.
     waits: Option<(Millis, u64)>,
@@ -66,6 +73,7 @@ impl Cuts {
             complete_at: Millis(0),
             tried_at: None,
             has_failed: false,
+            is_stalled: false,
             is_given_up: false,
             waits: None,
             has_ordered_read: false,
@@ -84,10 +92,8 @@ impl Cuts {
     ) {
         if !self.is_attached() && !planted.has(Defect::JoinerKeeps) {
             let note = self.note();
-            let is_covered = note.is_of(view.cluster)
-                && !view.epoch.is_after_loss(note.epoch)
-                && view.lost_at() <= note.epoch;
-            self.clear(view, !is_covered, out);
+            let may_be_needed = note.predates_loss(view) || !note.leads_to(view);
+            self.clear(view, may_be_needed, out);
         } else if !self.is_attached() {
             self.note_mut().purged = view.epoch;
         }
@@ -129,7 +135,11 @@ impl Cuts {
     ) {
         let has_disk = restored.disks.contains(me);
         if !has_disk {
-            self.clear(view, true, out);
+            let may_be_needed = restored.is_lossy || self.note().predates_loss(view);
+            self.clear(view, may_be_needed, out);
+        } else if restored.is_lossy {
+            // An outdated store counts by an operator's word. It must not need that word again at the next cold start.
+            self.note_mut().purged = Epoch(view.epoch.0.saturating_sub(1));
         }
         if restored.behind.contains(me) {
             // Its next cut must not make it look like a folder that has all its copies.
@@ -140,7 +150,7 @@ impl Cuts {
         self.attach(now, view);
         out.push(Effect::Restore {
             has_disk,
-            has_previous: false,
+            has_previous: restored.previous.contains(me),
             has_memory: restored.memories.contains(me),
             off_disk: self.note().off_disk.clone(),
         });
@@ -152,8 +162,12 @@ impl Cuts {
         (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
     }
 
-    /// Gives the disk up if it has taken nothing for too long.
-    pub(super) fn look_at_clock(&mut self, now: Millis) {
+    /// Marks the store if its cut is late, and gives the disk up if it has taken nothing for too long.
+    pub(super) fn look_at_clock(&mut self, now: Millis, out: &mut Vec<Effect>) {
+        let is_late = self.is_under_way && now - self.ordered.1 >= STALLED_AFTER;
+        if !std::mem::replace(&mut self.is_stalled, is_late) && is_late {
+            out.push(Effect::Stalled);
+        }
         if !self.is_given_up && self.tried_at.is_some_and(|at| now - at >= GIVEN_UP_AFTER) {
             self.is_given_up = true;
             // The others now expect one change more than the disk has. Any complete cut brings it.
@@ -276,13 +290,16 @@ impl Cuts {
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {
-        let note = self.note().emptied_in(view);
+        let (found, note) = (&self.folder.found, self.note().emptied_in(view));
         out.push(Effect::Clear {
             note: Box::new(note.clone()),
-            sets_aside: may_be_needed && self.folder.found.has_records,
+            sets_aside: may_be_needed && (found.has_records || found.previous.is_some()),
         });
+        let replaced = found.has_records.then_some(found.note.purged);
+        let previous = found.previous.into_iter().chain(replaced).min();
         self.folder.found = Found {
             note,
+            previous: previous.filter(|_| !may_be_needed),
             ..Found::default()
         };
     }

@@ -52,11 +52,11 @@ pub enum Effect {
         /// The server types that must not come back from a disk.
         off_disk: Vec<Kind>,
     },
-    /// Remove all records, and write this note. Nothing else is written before that has succeeded.
+    /// Begin a new store with this note, and keep the old one as a previous store. Nothing else is written before that has succeeded.
     Clear {
-        /// The note of the empty folder.
+        /// The note of the new store.
         note: Box<Note>,
-        /// Whether the cluster may lack some of the records. Then they are set aside, not deleted.
+        /// Whether the cluster may lack some of the records. Then they are set aside, and no note [supersedes](Note::supersedes_previous) them.
         sets_aside: bool,
     },
     /// Write what has changed, then the note, and sync. The answer is [`Input::Written`] or [`Input::NotWritten`].

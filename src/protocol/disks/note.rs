@@ -10,6 +10,7 @@ use smol_str::SmolStr;
 
 use super::progress::Progress;
 use crate::protocol::growing;
+use crate::protocol::outage::{Loss, Outage};
 use crate::protocol::site::Site;
 use crate::protocol::types::{ClusterId, Epoch, FolderId, Kind, Mark, Member, NodeId};
 use crate::protocol::view::View;
@@ -47,7 +48,10 @@ pub struct Note {
     pub off_disk: Vec<Kind>,
     /// The possible losses that its node tells of, each with its epoch and the members that have vanished.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub losses: Vec<(Epoch, Vec<NodeId>)>,
+    pub losses: Vec<Loss>,
+    /// The outages of its view.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub outages: Vec<Outage>,
 }
 
 /// One life of a member, as a note remembers it.
@@ -135,9 +139,33 @@ impl Note {
         self.mark().is_some_and(|mark| mark.cluster == cluster)
     }
 
-    /// Whether the previous stores may be deleted once this note is durable: all copies of its view are on the disks, and no loss is open.
+    /// Whether the previous stores may be deleted once this note is durable: all copies of its view are on the disks, and no loss is open
+    /// that was found since this store began.
     pub fn supersedes_previous(&self) -> bool {
-        self.base == self.epoch && self.losses.is_empty()
+        self.base == self.epoch && self.losses.iter().all(|(epoch, _)| *epoch < self.begun)
+    }
+
+    /// Whether the cluster of `view` may have gone on without some records of this store: it has had a possible loss since.
+    pub fn predates_loss(&self, view: &View) -> bool {
+        let open = view.losses().iter().map(|(epoch, _)| *epoch);
+        !self.is_of(view.cluster) || self.epoch < open.fold(view.lost_at(), Epoch::max)
+    }
+
+    /// Whether `view` follows from the view of this note by agreement alone, without a cold start that lacked this store.
+    pub fn leads_to(&self, view: &View) -> bool {
+        let restored = view.restored().map_or(Epoch(0), |it| it.epoch);
+        (restored..=view.epoch).contains(&self.epoch) && !view.epoch.is_after_loss(self.epoch)
+    }
+
+    /// Whether this note proves that the cluster of `view` has started from old copies of its stores, and without this one.
+    pub fn is_ahead_of(&self, view: &View) -> bool {
+        let had = view.restored().map_or(&[][..], |it| &it.changes);
+        let had_more = |seat: &Seat| {
+            let is_less =
+                |(id, had): &(FolderId, u64)| seat.folder == Some(*id) && *had < seat.changes;
+            !seat.was_given_up && had.iter().any(is_less)
+        };
+        self.is_of(view.cluster) && !self.leads_to(view) && self.seats.iter().any(had_more)
     }
 
     /// The members of its view.
@@ -176,6 +204,7 @@ impl Note {
         self.seats.sort_by_key(|seat| seat.until);
         self.seats
             .drain(..self.seats.len().saturating_sub(SEATS_MAX));
+        view.outages().clone_into(&mut self.outages);
         self.learn_types(view);
     }
 

@@ -7,12 +7,15 @@
 //!
 //! - *Records count if their folder was purged at the latest horizon, or later.* The memory of a node that has not stopped counts if
 //!   its view is that late.
+//! - *After a loss, all records count*, also those of outdated, damaged and previous stores: an old state is better than none. They
+//!   could revive deleted actors, so the cold start waits for an operator.
 //! - *The members of the latest view are waited for*, since each may have the last changes. A member is known by its folder. A folder
 //!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
 //! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
 //!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
 //! - *A folder whose disk has refused its last cut counts towards a loss like a missing one.* Its node may have gone on for hours, in
 //!   views that no folder here knows.
+//! - *The latest note has the open losses and outages.* An outage ends when all its stores are there, and goes on otherwise.
 //!
 //! [`Roll`] is a function of the folders. It has no state.
 
@@ -20,8 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::note::{Folder, Note, Seat};
 use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::site::{self, Site};
 use crate::protocol::types::{ClusterId, Epoch, FolderId, NodeId, NodeName};
+use crate::protocol::view::{Restored, View};
 
 /// The folders that are there, and what they say together.
 #[derive(Debug)]
@@ -47,6 +52,10 @@ pub enum Absence {
     OtherFolder,
     /// The folder is there, but has less than it had.
     OldCopy,
+    /// The store is there, but could revive deleted actors.
+    Outdated,
+    /// The store is there, but some of its entries cannot be read.
+    Damaged,
 }
 
 impl<'a> Roll<'a> {
@@ -103,9 +112,56 @@ impl<'a> Roll<'a> {
         self.latest
     }
 
-    /// The lives whose records count.
-    pub fn disks(&self) -> Vec<NodeId> {
-        self.lives(|folder| self.has_disk(folder))
+    /// The view that goes on from these stores in that `epoch`. `waiting` is the view that has waited for them.
+    pub fn restore(&self, waiting: &View, epoch: Epoch) -> View {
+        let is_lossy = self.is_lossy();
+        let takes_all = is_lossy && !self.planted.has(Defect::OutdatedLeftOut);
+        let counts = |it: &Folder| self.has_disk(it) || takes_all && self.is_readable(it);
+        let has_previous = |it: &Folder| {
+            let is_fresh = |purged| takes_all || purged >= self.horizon;
+            self.is_readable(it) && it.found.previous.is_some_and(is_fresh)
+        };
+        let ours = self.there.iter().filter(|(_, it)| counts(it));
+        let mut view = waiting.next(&[], None, &[]).with_restored(Restored {
+            epoch,
+            disks: self.lives(counts),
+            memories: self.memories(),
+            holders: self.holders(),
+            behind: self.behind(),
+            missing: self.left_out(),
+            is_lossy,
+            previous: self.lives(has_previous),
+            changes: ours.map(|(_, it)| (it.id, it.note().changes)).collect(),
+        });
+        if view.tracks_losses() {
+            self.carry_losses(&mut view);
+            if is_lossy {
+                view.report_loss((epoch, self.left_out()));
+            }
+        } else if let Some(recovery) = &mut view.recovery {
+            recovery.outages.clear();
+        }
+        view
+    }
+
+    /// The lives with records that count only if an operator accepts the loss, and why. There are none unless something may be lost.
+    pub fn outdated(&self) -> Vec<(&NodeId, Absence)> {
+        let why = |folder: &Folder| {
+            let found = &folder.found;
+            let is_outdated = found.has_records && !self.has_disk(folder)
+                || found.previous.is_some_and(|purged| purged < self.horizon);
+            let why = match found.is_damaged {
+                true => Absence::Damaged,
+                false => Absence::Outdated,
+            };
+            (is_outdated && self.is_readable(folder)).then_some(why)
+        };
+        let there = self.there.iter();
+        let mut outdated = Vec::from_iter(there.filter_map(|(life, it)| Some((*life, why(it)?))));
+        if !outdated.is_empty() && !self.is_lossy() {
+            outdated.clear();
+        }
+        outdated
     }
 
     /// The lives whose memories count.
@@ -185,14 +241,73 @@ impl<'a> Roll<'a> {
 
     /// Whether the cluster loses nothing but the last changes without the missing, and most members of the latest view are there.
     pub fn has_enough(&self) -> bool {
-        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
-        !self.is_lossy() && 2 * there > members
+        !self.is_lossy() && self.has_majority()
     }
 
+    /// Whether the stores of most members of the latest view are there.
+    pub fn has_majority(&self) -> bool {
+        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
+        2 * there > members
+    }
+
+    /// Whether the stores of all members of the latest view are there, and nothing is lost.
+    pub fn has_everybody(&self) -> bool {
+        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
+        there == members && !self.is_lossy()
+    }
+
+    /// Gives `view` the losses and outages of the latest notes, and notes which missing stores are back.
+    fn carry_losses(&self, view: &mut View) {
+        let notes = self.there.iter().map(|(_, folder)| folder.note());
+        let latest = notes.filter(|note| note.is_of(self.cluster) && note.epoch == self.latest);
+        let recovery = view.recovery.get_or_insert_default();
+        (recovery.losses, recovery.outages) = Default::default();
+        // Before all members had this rule, each noted the losses that it had seen itself.
+        let losses: BTreeSet<_> = latest.clone().flat_map(|note| &note.losses).collect();
+        losses
+            .into_iter()
+            .for_each(|it| view.report_loss(it.clone()));
+        for outage in latest.take(1).flat_map(|note| &note.outages) {
+            let absent = outage.absent.iter();
+            let absent = Vec::from_iter(absent.map(|it| self.look_for(it, outage, view.epoch)));
+            let lacks_some = absent.iter().any(|it| it.back.is_none());
+            let rest = lacks_some.then(|| Outage {
+                absent,
+                ..outage.clone()
+            });
+            view.continue_outage(outage.since, rest);
+        }
+    }
+
+    /// Notes whether the store of a missing member is there in that `epoch`, with all that it had but for its last changes.
+    fn look_for(&self, absent: &Absent, outage: &Outage, epoch: Epoch) -> Absent {
+        let found = self.there.iter().find(|(life, folder)| {
+            let (found, note) = (&folder.found, folder.note());
+            let is_on_disk = self.has_disk(folder)
+                && !found.has_refused
+                && note.begun <= absent.until
+                && note.changes >= absent.changes;
+            let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
+            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory)
+        });
+        let has_all = |note: &Note| absent.has_all || note.base >= outage.base.max(note.begun);
+        Absent {
+            back: found.map(|(life, _)| (*life).clone()),
+            has_all: found.is_some_and(|(_, folder)| has_all(folder.note())),
+            until: found.map_or(absent.until, |_| epoch),
+            ..absent.clone()
+        }
+    }
+
+    fn is_readable(&self, folder: &Folder) -> bool {
+        folder.note().is_of(self.cluster) && folder.is_read != Some(false)
+    }
+
+    /// Whether the records of the store can be merged without reviving a deleted actor.
     fn has_disk(&self, folder: &Folder) -> bool {
-        let note = folder.note();
-        let is_fresh = note.purged >= self.horizon || self.planted.has(Defect::StaleFolderCounts);
-        note.is_of(self.cluster) && is_fresh && folder.is_read != Some(false)
+        let is_fresh =
+            folder.note().purged >= self.horizon || self.planted.has(Defect::StaleFolderCounts);
+        self.is_readable(folder) && is_fresh && !folder.found.is_damaged
     }
 
     fn has_memory(&self, folder: &Folder) -> bool {
@@ -228,7 +343,9 @@ impl<'a> Roll<'a> {
 
     /// Whether that member had just come, so that no note has heard of its disk. Its folder is there, with all that it ever had.
     fn had_nothing(&self, seat: &Seat) -> bool {
-        let is_at_rest = |folder: &Folder| !folder.has_memory && folder.is_read != Some(false);
+        let is_at_rest = |folder: &Folder| {
+            !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
+        };
         seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
     }
 
@@ -240,8 +357,8 @@ impl<'a> Roll<'a> {
     fn absence(&self, seat: &Seat) -> Option<Absence> {
         seat.folder?;
         if let Some(folder) = self.folders_of(seat).next() {
-            return (self.is_behind(folder, seat) && !seat.was_given_up)
-                .then_some(Absence::OldCopy);
+            let has_reason = seat.was_given_up || folder.found.is_damaged;
+            return (self.is_behind(folder, seat) && !has_reason).then_some(Absence::OldCopy);
         }
         let is_named = |(life, _): &(&NodeId, &Folder)| life.name == seat.life.name;
         Some(match self.there.iter().any(is_named) {

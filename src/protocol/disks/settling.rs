@@ -11,7 +11,9 @@
 //!   record until a round that began after the drop is answered.
 //! - *A deleted server does not come back.* A blank is dropped only when each disk has written a horizon after the blank. A folder that
 //!   was not purged since may have an older copy, and `roll.rs` does not count it.
-//! - *A newcomer empties its folder only after the base.* Until then it may have the only copy on disk, so it is not admitted.
+//! - *The horizon stays during an outage*, so that the missing stores count when they come back.
+//! - *A newcomer is admitted only after the base.* Until then its store may have the only copy on disk. Also, with one newcomer since the
+//!   base, each key keeps a member that has it on disk, which an outage relies on.
 //! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups. Then the others do not have everything,
 //!   and all disks keep what they have.
 //!
@@ -85,11 +87,12 @@ impl Settling {
         // A node that is alone may be lost with its folder. Then the folders of the members before it have to count.
         let mut working = rounds.disks().filter(|it| !it.is_given_up).peekable();
         let has_company = view.members.len() > 1;
+        let misses_nobody = view.outages().is_empty() || planted.has(Defect::HorizonMovesInOutage);
         let is_purged = if cuts.is_given_up() {
             working.peek().is_some() && working.all(|it| it.horizon == view.epoch)
         } else {
             let are_purged = working.all(|it| it.purged == view.epoch);
-            if has_company && are_purged && cuts.written().base == view.epoch {
+            if has_company && misses_nobody && are_purged && cuts.written().base == view.epoch {
                 cuts.note_mut().horizon = view.epoch;
             }
             cuts.written().horizon == view.epoch

@@ -114,13 +114,20 @@ impl Three {
     }
 }
 
+/// The lives whose records count.
+fn disks_of(roll: &Roll<'_>) -> Vec<NodeId> {
+    let waiting = View::alone(ClusterId(1), Member::new(NodeId::new("z@h", 1), ""));
+    let view = roll.restore(&waiting.waiting(), Epoch(1 << 30));
+    view.restored().expect("it goes on").disks.clone()
+}
+
 /// What the roll of these folders says: for whom to wait, whether something may be lost, and whose records count.
 fn roll(folders: &[Folder]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
     let lives = Vec::from_iter(folders.iter().map(|it| id(it.id.0 as usize)));
     let roll = Roll::of(CLUSTER, lives.iter().zip(folders).collect(), Planted::NONE);
     let awaited = roll.awaited().into_iter();
     let awaited = awaited.map(|(seat, why)| (seat.life.clone(), why));
-    (awaited.collect(), roll.is_lossy(), roll.disks())
+    (awaited.collect(), roll.is_lossy(), disks_of(&roll))
 }
 
 #[test]
@@ -317,7 +324,7 @@ fn a_folder_that_was_in_no_view_since_the_base_holds_no_copies() {
     three.pass(Millis(3_000));
     let (lives, folders) = ([id(0), id(1)], [three.folder(0), three.folder(1)]);
     let roll = Roll::of(CLUSTER, lives.iter().zip(&folders).collect(), Planted::NONE);
-    assert_eq!(roll.disks(), lives);
+    assert_eq!(disks_of(&roll), lives);
     assert_eq!((roll.holders(), roll.behind()), (vec![id(0)], vec![id(1)]));
 }
 

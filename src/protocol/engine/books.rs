@@ -91,6 +91,7 @@ impl Pending {
             | Answer::Leaving
             | Answer::NotServing
             | Answer::Full
+            | Answer::Unavailable
             | Answer::NotHosted
                 if self.request.again =>
             {
@@ -101,6 +102,7 @@ impl Pending {
             | Answer::Leaving
             | Answer::NotServing
             | Answer::Full
+            | Answer::Unavailable
             | Answer::NotHosted
             | Answer::Unknown
             | Answer::Elsewhere(_)

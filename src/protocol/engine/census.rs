@@ -17,6 +17,8 @@
 //! and so has what was acknowledged in this epoch. The barrier has brought it what was acknowledged in earlier epochs. A later epoch
 //! acknowledges nothing before one of our members has installed it, and all of them were still in our epoch when they answered.
 //!
+//! During an outage, a list leaves out the unavailable keys, and says that it is incomplete.
+//!
 //! Rule: **Census** (directory).
 //!
 //! [`Censuses`] owns the lists under way. [`Lister`] only reads the context and the slots.
@@ -157,7 +159,8 @@ impl Lister<'_> {
         };
         let servers = (0..table.places())
             .filter_map(server_at)
-            .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key));
+            .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key))
+            .filter(|(key, slot)| !slot.lacks_proof(self.cx, key));
         if !selection.backups {
             return Some(selection.page(hashes.end, servers.map(|(key, _)| key).collect()));
         }
@@ -188,6 +191,7 @@ impl Lister<'_> {
             return false;
         };
         let Census {
+            kind,
             hashes,
             selection,
             heard,
@@ -215,6 +219,10 @@ impl Lister<'_> {
                 .reduce(|all, page| selection.join(page, all))
                 .unwrap_or_default();
             page.keys.sort_unstable();
+            page.is_incomplete = match selection.backups {
+                true => !self.cx.proof.is_needless(),
+                false => self.cx.proof.concerns(*kind),
+            };
             self.censuses.by_token.remove(&token);
             out.push(Effect::Listed { token, page });
         }

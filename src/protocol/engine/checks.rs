@@ -78,6 +78,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
         Msg::Inquire { key } => from_home("an Inquire", key),
         Msg::Full { key } => from_home("a Full", key),
+        Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {
             if let Report::Copy { gen_, ver, .. } = report {
                 numbers("a Report", key, *gen_, *ver)?;

@@ -3,6 +3,7 @@
 
 use super::barrier::Barrier;
 use super::layout::Layout;
+use super::proof::Proof;
 use crate::protocol::defect::Planted;
 
 /// The circumstances of a step.
@@ -10,6 +11,7 @@ use crate::protocol::defect::Planted;
 pub(super) struct Context {
     pub(super) layout: Layout,
     pub(super) barrier: Barrier,
+    pub(super) proof: Proof,
     /// How many ticks have passed.
     pub(super) tick: u64,
     pub(super) planted: Planted,

@@ -30,6 +30,8 @@ pub(super) enum Verdict {
     OwnerIs(NodeId),
     /// There is no such server, and no room for one more.
     Full,
+    /// A missing member may have the latest version.
+    Unavailable,
     /// The home owns the key from now on, starting with this state.
     Grant { ver: u64, data: Blob },
 }
@@ -73,6 +75,9 @@ impl Directory<'_> {
             }
             return;
         }
+        if self.slots.is_unavailable(cx, &key) {
+            return out.send(from, Msg::Unavailable { key: key.to_key() });
+        }
         if self.slots.is_full_for(key) {
             return out.send(from, Msg::Full { key: key.to_key() });
         }
@@ -100,6 +105,7 @@ impl Directory<'_> {
         }
         match live_owner(self.cx, slot) {
             Some(owner) if owner != me => Verdict::OwnerIs(owner.clone()),
+            _ if self.slots.is_unavailable(self.cx, &key) => Verdict::Unavailable,
             None if self.slots.is_full_for(key) => Verdict::Full,
             None if host != me => Verdict::OwnerIs(host.clone()),
             Some(_) | None => {

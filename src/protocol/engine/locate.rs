@@ -67,7 +67,9 @@ impl Locator<'_> {
         key: Swept<'_>,
         out: &mut dyn Effects,
     ) {
-        if let Some(found) = self.look_up(leased, key) {
+        if self.is_unavailable(key) {
+            out.send(to, Msg::Unavailable { key: key.to_key() });
+        } else if let Some(found) = self.look_up(leased, key) {
             out.send(to, Msg::Located { token, found });
         }
     }
@@ -87,6 +89,16 @@ impl Locator<'_> {
         }
     }
 
+    /// Rejects the questions about `key`, which is unavailable.
+    pub(super) fn turn_away(&mut self, key: &Key, out: &mut dyn Effects) {
+        let all = self.questions.by_token.iter();
+        let about = all.filter(|(_, question)| question.key() == key);
+        for token in about.map(|(token, _)| *token).collect::<Vec<_>>() {
+            self.close(token);
+            out.answer(token, Answer::Unavailable);
+        }
+    }
+
     /// Removes a question. False if there is no such question.
     pub(super) fn close(&mut self, token: u64) -> bool {
         let question = self.questions.by_token.remove(&token);
@@ -103,11 +115,18 @@ impl Locator<'_> {
             Some(home) if home != self.cx.layout.me() => out.send(home, Msg::Locate { key, token }),
             Some(_) | None => {
                 let key = self.slots.touch(self.cx, &key, out);
-                if let Some(found) = self.look_up(leased, key) {
+                if self.is_unavailable(key) {
+                    self.turn_away(&key, out);
+                } else if let Some(found) = self.look_up(leased, key) {
                     self.found(token, found, out);
                 }
             }
         }
+    }
+
+    fn is_unavailable(&self, key: Swept<'_>) -> bool {
+        self.slots.is_unavailable(self.cx, &key)
+            && has_authority(self.cx, self.inquiries, &key, self.slots.get(key))
     }
 
     /// What the home knows of `key`: `Some(None)` if there is no such server, none if this node may not answer. Without a lease

@@ -28,6 +28,7 @@ use super::messages::Request;
 use super::owner::Owner;
 use super::parked::Parked;
 use super::patch::{LARGE_BYTES, Patches};
+use super::proof::Proof;
 use super::rest::Rests;
 use super::routing::Router;
 use super::slots::{Slots, Swept};
@@ -66,6 +67,7 @@ impl Engine {
             cx: Context {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
+                proof: Proof::default(),
                 tick: 0,
                 planted: Planted::NONE,
             },

@@ -133,6 +133,8 @@ pub enum Answer {
     /// Not carried out, nor will it be: this request of that server is condemned (see `suspects`), and no other node is left
     /// that could report the crash.
     Condemned(Box<(Key, Request)>),
+    /// Not carried out: a member that is missing in an outage may have the latest version.
+    Unavailable,
 }
 
 /// Where a server and its copies are, according to its home.
@@ -311,6 +313,11 @@ pub enum Msg {
     },
     /// The sender does not know a message of the receiver.
     NotKnown(NotKnown),
+    /// From the home, to a claim or a `Locate`: a member that is missing in an outage may have the latest version.
+    Unavailable {
+        /// The key.
+        key: Key,
+    },
 }
 
 /// Reads an answer. One that only later releases know leaves open whether the request was carried out.
@@ -369,6 +376,7 @@ impl Msg {
             | Self::Inquire { key }
             | Self::Report { key, .. }
             | Self::Full { key }
+            | Self::Unavailable { key }
             | Self::Changed { key }
             | Self::Patch(Patch { key, .. })
             | Self::Erase { key, .. } => Some(key),
@@ -586,6 +594,7 @@ impl Msg {
             | Self::Located { .. }
             | Self::Report { .. }
             | Self::Full { .. }
+            | Self::Unavailable { .. }
             | Self::Changed { .. }
             | Self::Keys { .. }
             | Self::NotKnown(_)
@@ -638,6 +647,7 @@ impl Msg {
             | Self::Inquire { .. }
             | Self::Report { .. }
             | Self::Full { .. }
+            | Self::Unavailable { .. }
             | Self::Changed { .. }
             | Self::NotKnown(_)
             | Self::Erase { .. } => 0,

@@ -4,7 +4,7 @@
 //!   request ──▶ a hint, or our own directory, names the owner ──────────────▶ forwarded
 //!          └──▶ waits ── Claim ──▶ home ──┬── OwnerIs ──────────────────────▶ forwarded
 //!                                         ├── Grant: this node is the owner ─▶ to the server
-//!                                         └── Full ─────────────────────────▶ refused
+//!                                         └── Full, Unavailable ────────────▶ refused
 //! ```
 //!
 //! Rule: **Claim** (directory).
@@ -195,6 +195,7 @@ impl Router<'_> {
             Verdict::Wait => {}
             Verdict::OwnerIs(owner) => self.forward(&key, &owner, out),
             Verdict::Full => self.turn_away(&key, &Answer::Full, out),
+            Verdict::Unavailable => self.turn_away(&key, &Answer::Unavailable, out),
             Verdict::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
         }
     }

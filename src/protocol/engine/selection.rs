@@ -36,6 +36,9 @@ pub struct Page {
     /// The backups of the range. None if they are not wanted, or if a member's release does not send them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Option<Vec<ListedBackup>>,
+    /// Whether keys may be left out because they are unavailable. The node that lists knows this from the view, so it is not sent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_incomplete: bool,
 }
 
 /// What the home of a key has of its server.
@@ -79,6 +82,7 @@ impl Page {
             keys: Vec::new(),
             count: Some(backups.len() as u64),
             backups: Some(backups),
+            is_incomplete: false,
         }
     }
 
@@ -115,7 +119,7 @@ impl Selection {
                 to,
                 keys,
                 count,
-                backups: None,
+                ..Page::default()
             },
         )
     }
@@ -142,6 +146,7 @@ impl Selection {
             keys,
             count: Some(count),
             backups,
+            is_incomplete: one.is_incomplete || other.is_incomplete,
         }
     }
 }

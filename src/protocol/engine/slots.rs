@@ -199,6 +199,12 @@ impl Slots {
         self.servers() + blanks >= self.max && self.get(key).is_none_or(is_left_over)
     }
 
+    /// Whether `key` is unavailable: see `proof.rs`. Only the home with authority asks, since it has the latest copy of all members.
+    pub(super) fn is_unavailable(&self, cx: &Context, key: &Key) -> bool {
+        let gen_ = || self.inventory.table().get(key).map(|slot| slot.version().0);
+        !cx.proof.is_needless() && cx.proof.is_lacking(key, gen_())
+    }
+
     /// The copy of `key` that `to` lacks now.
     pub(super) fn copy_of(&self, cx: &Context, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
         let table = self.inventory.table();
@@ -342,6 +348,7 @@ impl Slots {
         // If so, copies are missing only for keys that lag and for records without an owner. The sweep looks at these anyway.
         let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| all_fitted);
+        self.prove_owned(cx, give_up, out);
         self.sweeper(cx).begin(growth, give_up, out);
         self.heal(cx, out);
     }
@@ -425,6 +432,25 @@ impl Slots {
         self.healing.forget_history(is_unsettled.then_some(key));
         self.blanks.forget_history();
         self.inventory.forget_history(key, cx.tick, has_swept);
+    }
+
+    /// Gives up the keys for which only their owner is a proof, and keeps each as a record of this generation: see `proof.rs`.
+    fn prove_owned(&mut self, cx: &Context, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+        if cx.proof.is_needless() {
+            return;
+        }
+        let slots = self.inventory.table().unsorted();
+        let lacking =
+            slots.filter(|(key, slot)| slot.as_own().is_some() && slot.lacks_proof(cx, key));
+        for key in lacking.map(|(key, _)| key).collect::<Vec<_>>() {
+            let own = self.inventory.table().get(&key).and_then(Slot::as_own);
+            let rec = own.map(|own| Rec::without_owner(cx.layout.epoch(), own.ver, &own.data));
+            if let Some(Slot::Own(own)) =
+                rec.and_then(|it| self.inventory.insert(&key, Slot::Rec(it)))
+            {
+                give_up(&key, *own, out);
+            }
+        }
     }
 
     /// Whether a slot fits the view.

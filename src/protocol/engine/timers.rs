@@ -67,6 +67,7 @@ pub(super) fn due(
         wrong.is_none()
     });
     due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
+    due.retain(|key| !slots.is_unavailable(cx, key));
     let due = due.into_iter().map(|key| Due {
         // Each member that was lost since the timer could ring may have died with its call.
         dead: suspects.lost_since(rings_since(slots, &key, now)),

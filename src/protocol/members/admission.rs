@@ -104,7 +104,11 @@ impl Admission {
             return None;
         }
         // A node without a folder may be of a release that would answer in a view that waits.
-        let is_welcome = |c: &&Candidate| c.member.folder.is_some() || !facts.view.waits();
+        // In the same way, one that knows no outages would serve the keys that wait.
+        let is_welcome = |c: &&Candidate| {
+            (c.member.folder.is_some() || !facts.view.waits())
+                && (c.member.knows_outages || facts.view.outages().is_empty())
+        };
         let mut welcome = self.queue.iter().filter(is_welcome);
         let next = welcome.find(|c| c.is_admissible(facts, health));
         next.map(|c| &c.member)

@@ -2,12 +2,13 @@
 //!
 //! Rule: **Copies left** (views).
 //!
-//! [`Copies`] owns who had copies at the last complete barrier, and who vanished since. It reads only views.
+//! [`Copies`] owns who had copies at the last complete barrier, who vanished since, and the rankings since. It reads only views.
 
 use std::collections::BTreeMap;
 
+use crate::protocol::outage::{RANKINGS_MAX, Ranking};
 use crate::protocol::site::{self, Site};
-use crate::protocol::types::{Member, NodeId};
+use crate::protocol::types::{Epoch, Member, NodeId};
 use crate::protocol::view::{Restored, View};
 
 /// Members, and where each of them ran.
@@ -20,12 +21,27 @@ pub(super) struct Copies {
     holders: Sites,
     /// The members that vanished since, without having handed over.
     vanished: Sites,
+    /// None unless this node has installed every view since that barrier, and these views track losses.
+    history: Option<History>,
+}
+
+/// The views since a complete barrier.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct History {
+    first: Epoch,
+    last: Epoch,
+    rankings: Vec<Ranking>,
 }
 
 impl Copies {
     /// All copies of that view are in place.
     pub(super) fn complete(&mut self, view: &View) {
         self.vanished.clear();
+        self.history = view.tracks_losses().then(|| History {
+            first: view.epoch,
+            last: view.epoch,
+            rankings: vec![view.ranking()],
+        });
         self.holders = sites(view.members.iter().filter(|m| view.is_active(&m.id)));
         self.doubt(view);
     }
@@ -34,6 +50,7 @@ impl Copies {
     /// others have their copies.
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
+        self.history = None;
         // By which rule their copies were placed, this node does not know.
         self.holders = others.map(|member| (member.id.clone(), None)).collect();
     }
@@ -41,6 +58,7 @@ impl Copies {
     /// That view goes on from the folders. Some servers have fewer copies if members are missing. A loss has been told once.
     pub(super) fn restore(&mut self, view: &View, restored: &Restored) {
         let holders = view.ids().filter(|id| restored.holders.contains(id));
+        self.history = None;
         // By which rule the copies were placed, this node does not know.
         self.holders = holders.map(|id| (id.clone(), None)).collect();
         self.vanished = restored
@@ -64,6 +82,19 @@ impl Copies {
         self.holders
             .retain(|id, _| view.contains(id) || gone.contains_key(id));
         self.doubt(view);
+        self.history = self.history.take().and_then(|mut history| {
+            let follows = history.last.next() == view.epoch;
+            history.last = view.epoch;
+            history.rankings.push(view.ranking());
+            history.rankings.dedup();
+            (follows && history.rankings.len() <= RANKINGS_MAX).then_some(history)
+        });
+    }
+
+    /// The epoch of the last complete barrier, and the rankings from then on. None if this node does not know all of them.
+    pub(super) fn rankings(&self) -> Option<(Epoch, &[Ranking])> {
+        let history = self.history.as_ref()?;
+        Some((history.first, &history.rankings))
     }
 
     /// Whether each server has a copy left, if it had `backups` of them. Those that are leaving in `view` have no new ones.

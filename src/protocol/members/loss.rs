@@ -2,7 +2,9 @@
 //!
 //! Rule: **Possible loss** (views).
 //!
-//! A report also outlasts a stop of all, in the node's folder: the power may go on some machines a moment before the others.
+//! If all members have disks, only the proposer of a view judges, and the view carries the report until an operator accepts the loss. The
+//! data on the missing disks is not given up: the view opens an outage, or waits for the stores. In any other cluster, each member reports
+//! what it has seen itself. A report outlasts a cold start in the notes.
 //!
 //! [`Losses`] owns who has handed over, who had copies, and the reports. It reads the facts, the health of the members and the
 //! greetings.
@@ -15,12 +17,12 @@ use super::greetings::Greetings;
 use super::health::Health;
 use super::interface::{Effect, Failure, send};
 use super::messages::Msg;
+use super::outages;
 use crate::protocol::defect::Defect;
+use crate::protocol::disks::Note;
+use crate::protocol::outage::Loss;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
-use crate::protocol::view::{Restored, View};
-
-/// At this limit, the node forgets the oldest reported loss.
-const LOSSES_MAX: usize = 16;
+use crate::protocol::view::{LOSSES_MAX, Restored, View};
 
 /// The possible losses, and what this node needs to find the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -30,7 +32,7 @@ pub(super) struct Losses {
     /// Those of them that handed over in the installed view, and helped no other node to go on without this one.
     parted: BTreeSet<NodeId>,
     copies: Copies,
-    reports: Vec<(Epoch, Vec<NodeId>)>,
+    reports: Vec<Loss>,
     /// The epoch of the last loss that an operator has to accept.
     refusing: Option<Epoch>,
     /// The epoch of the last loss that an operator has accepted.
@@ -55,7 +57,7 @@ pub(super) enum Toll {
 }
 
 impl Losses {
-    pub(super) fn reports(&self) -> &[(Epoch, Vec<NodeId>)] {
+    pub(super) fn reports(&self) -> &[Loss] {
         &self.reports
     }
 
@@ -128,9 +130,22 @@ impl Losses {
         }
     }
 
-    /// Makes a view that this node wishes for wait for folders, if it may lose something that these have: if the terms refuse such a
-    /// loss, or no majority is left. The proposer decides that, since no request must run in between.
-    pub(super) fn judge(&self, facts: &Facts, health: &Health, next: View) -> View {
+    /// Keeps a view that this node wishes for from losing what the missing disks have. A majority that knows which keys are concerned opens
+    /// an outage, unless the terms refuse; any other view waits for the stores. The proposer decides that, since no request must run in
+    /// between. `note` is that of its own store.
+    pub(super) fn judge(
+        &self,
+        facts: &Facts,
+        health: &Health,
+        mut next: View,
+        note: Option<&Note>,
+    ) -> View {
+        if next.tracks_losses() && !facts.view.tracks_losses() && !facts.view.waits() {
+            next.recovery.iter_mut().for_each(|it| it.losses.clear());
+            self.reports
+                .iter()
+                .for_each(|it| next.report_loss(it.clone()));
+        }
         let has_any_folder = next.members.iter().any(|member| member.folder.is_some());
         let toll = has_any_folder.then(|| self.toll_of(facts, health, &next));
         let Some(Toll::Continued {
@@ -146,35 +161,63 @@ impl Losses {
         if vanished.is_empty() || copies.stand(facts.terms.backups(), &next) && !after_loss {
             return next;
         }
-        let is_minority =
-            (after_loss || copies.outnumber(&next)) && !facts.planted.has(Defect::SurvivorsGoOn);
+        let goes_on = facts.planted.has(Defect::SurvivorsGoOn);
         let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
-        match next.has_folders() && (refuses || is_minority) {
-            true => next.waiting(),
-            false => next.after_loss(),
+        if !next.has_folders() || goes_on && !refuses {
+            if next.tracks_losses() {
+                next.report_loss((next.epoch, copies.vanished().cloned().collect()));
+            }
+            return next.after_loss();
         }
+        let serves = !refuses && !after_loss && !copies.outnumber(&next) && next.tracks_losses();
+        let known = copies.rankings().zip(note).filter(|_| serves);
+        let outage = known.and_then(|((base, rankings), note)| {
+            let first_only = facts.planted.has(Defect::FirstRankingOnly);
+            let rankings = if first_only { &rankings[..1] } else { rankings };
+            outages::open(&next, (base, rankings), copies.vanished(), note)
+        });
+        let Some(outage) = outage else {
+            return next.waiting();
+        };
+        next.report_loss((next.epoch, copies.vanished().cloned().collect()));
+        next.continue_outage(outage.since, Some(outage));
+        next.after_loss()
     }
 
     /// Books the toll of the view just installed, and reports a possible loss.
     pub(super) fn install(&mut self, facts: &Facts, toll: Toll, out: &mut Vec<Effect>) {
+        let view = &facts.view;
+        let is_judged = view.tracks_losses();
         match toll {
-            Toll::Joined => self.copies.join(&facts.view, &facts.me.id),
+            Toll::Joined => self.copies.join(view, &facts.me.id),
             Toll::Deferred => {}
-            Toll::Restored(restored) => self.restore(facts, &restored, out),
+            Toll::Restored(restored) => {
+                // Some actors have fewer copies if members are missing.
+                self.copies.restore(view, &restored);
+                if restored.is_lossy && !is_judged {
+                    self.tell(restored.epoch, restored.missing, out);
+                }
+            }
             Toll::Continued {
                 vanished,
                 after_loss,
             } => {
-                self.copies.vanish(&vanished, &facts.view);
-                self.report(facts, &vanished, after_loss, out);
+                self.copies.vanish(&vanished, view);
+                if !is_judged {
+                    self.report(facts, &vanished, after_loss, out);
+                }
             }
         }
-        self.handed_over.retain(|id| facts.view.contains(id));
+        if is_judged && !view.waits() {
+            self.reports.retain(|loss| view.losses().contains(loss));
+            self.recall(view.losses(), out);
+        }
+        self.handed_over.retain(|id| view.contains(id));
         self.parted.clear();
     }
 
-    /// Reports again what this node had noted in its folder before all stopped.
-    pub(super) fn recall(&mut self, noted: &[(Epoch, Vec<NodeId>)], out: &mut Vec<Effect>) {
+    /// Reports the losses of a view or a note, unless this node reports them already.
+    pub(super) fn recall(&mut self, noted: &[Loss], out: &mut Vec<Effect>) {
         for loss in noted {
             if !self.reports.contains(loss) {
                 self.tell(loss.0, loss.1.clone(), out);
@@ -283,14 +326,6 @@ impl Losses {
         let parted = self.parted.iter().filter(|id| !next.contains(id));
         let before = next.members.len() + vanished.len() + parted.count();
         after_loss && 2 * vanished.len() >= before
-    }
-
-    /// Counts copies anew in a view that goes on from the folders. An operator has accepted its loss already, if the terms want that.
-    fn restore(&mut self, facts: &Facts, restored: &Restored, out: &mut Vec<Effect>) {
-        self.copies.restore(&facts.view, restored);
-        if restored.is_lossy {
-            self.tell(restored.epoch, restored.missing.clone(), out);
-        }
     }
 
     fn tell(&mut self, epoch: Epoch, nodes: Vec<NodeId>, out: &mut Vec<Effect>) {

@@ -20,6 +20,7 @@ use super::interface::Memory;
 use super::leave::Leave;
 use super::loss::Losses;
 use super::news::Outvoted;
+use super::outages::Outages;
 use super::restore::{Folders, Restore};
 use super::serving::Serving;
 use super::terms::{InForce, Timings};
@@ -55,7 +56,10 @@ pub struct Members {
     turn: Turn,
     vote: Vote,
     outvoted: Option<Outvoted>,
+    /// Set while this node, which was voted out, writes its last cut.
+    evicted: Option<life::Evicted>,
     losses: Losses,
+    outages: Outages,
 
     contacts: Contacts,
     greetings: Greetings,
@@ -103,7 +107,7 @@ impl Members {
     #[must_use]
     pub fn with_folder(mut self, folder: Folder) -> Self {
         let facts = &mut self.facts;
-        facts.me.folder = Some(folder.id);
+        (facts.me.folder, facts.me.knows_outages) = (Some(folder.id), true);
         facts.view = View::alone(facts.view.cluster, facts.me.clone());
         self.contacts.recall_note(facts.now, folder.note());
         self.disks = Disks::new(Some(folder), facts.planted);
@@ -114,7 +118,14 @@ impl Members {
     /// Sets for how long this node waits for a folder if the others have everything.
     #[must_use]
     pub fn with_patience(mut self, patience: Millis) -> Self {
-        self.restore.set_patience(patience);
+        self.restore.limits_mut().patience = Some(patience);
+        self
+    }
+
+    /// Sets after how long this node gives up missing stores although they are needed. By default only an operator does.
+    #[must_use]
+    pub fn with_give_up_after(mut self, limit: Millis) -> Self {
+        self.restore.limits_mut().give_up_after = Some(limit);
         self
     }
 
@@ -166,7 +177,9 @@ impl Members {
             turn: Turn::default(),
             vote: Vote::new(&facts),
             outvoted: None,
+            evicted: None,
             losses: Losses::default(),
+            outages: Outages::default(),
             contacts: Contacts::default(),
             greetings: Greetings::default(),
             doubts: Doubts::default(),

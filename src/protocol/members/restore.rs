@@ -17,7 +17,9 @@
 //!
 //! A folder is waited for until an operator forgets its node. If the others have everything, they wait for [`PATIENCE`] only. This is
 //! so for one missing member, or for several that are known not to run: two may have gone on with a vote that a third has forgotten.
-//! Nodes that begin by number wait no longer either when that many are there: their platform has replaced the others, with their folders.
+//! Nodes that begin by number need no majority when that many are there: their platform has replaced the others, with their folders. If all
+//! members of the latest view are there, the other known nodes are waited for as long. Time never gives up a store that is needed, unless an
+//! operator has set a limit.
 //!
 //! A node that shows the folder of a former member has taken its place, whatever it is called now.
 //!
@@ -34,10 +36,10 @@ use super::sound::LINKS_MAX;
 use crate::protocol::defect::Defect;
 use crate::protocol::disks::{Absence, Folder, Roll};
 use crate::protocol::types::{ClusterId, FolderId, Millis, NodeId, NodeName, OnPossibleLoss};
-use crate::protocol::view::{Restored, View};
+use crate::protocol::view::View;
 
 /// For how long the others wait for a member if they have everything.
-pub(super) const PATIENCE: Millis = Millis(60_000);
+const PATIENCE: Millis = Millis(60_000);
 
 /// What a node remembers while it waits for folders. It outlasts a life. The sets have at most [`LINKS_MAX`] lives, and take no more
 /// beyond that.
@@ -51,8 +53,25 @@ pub(super) struct Restore {
     enough_since: Option<Millis>,
     /// Which lives have shown which folders.
     holders: BTreeSet<(FolderId, NodeId)>,
+    /// Since when most members wait for stores that are needed.
+    needed_since: Option<Millis>,
+    limits: Limits,
+}
+
+/// For how long a node waits for missing stores.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Limits {
     /// The time that was configured in the place of [`PATIENCE`].
-    patience: Option<Millis>,
+    pub(super) patience: Option<Millis>,
+    /// After this time, stores are given up although they are needed. None unless an operator has set it.
+    pub(super) give_up_after: Option<Millis>,
+}
+
+impl Limits {
+    /// For how long the others wait for a member if they have everything.
+    pub(super) fn for_one_store(self) -> Millis {
+        self.patience.unwrap_or(PATIENCE)
+    }
 }
 
 /// The folders of this node and of the linked ones.
@@ -100,6 +119,14 @@ impl<'a> Folders<'a> {
         clusters.any(|(theirs, own)| theirs.cluster != own.cluster)
     }
 
+    /// The linked nodes of other names that have a copy of this node's store.
+    pub(super) fn twins(self) -> impl Iterator<Item = &'a NodeId> {
+        let is_twin = move |(id, _, folder): &(&NodeId, _, &Folder)| {
+            self.own.is_some_and(|own| own.id == folder.id) && id.name != self.facts.me.id.name
+        };
+        self.shown().filter(is_twin).map(|(id, ..)| id)
+    }
+
     /// Whether no living cluster is in sight, so that the folders may be needed.
     pub(super) fn are_needed(self) -> bool {
         let facts = self.facts;
@@ -133,8 +160,12 @@ impl<'a> Folders<'a> {
 }
 
 impl Restore {
-    pub(super) fn set_patience(&mut self, patience: Millis) {
-        self.patience = Some(patience);
+    pub(super) fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    pub(super) fn limits_mut(&mut self) -> &mut Limits {
+        &mut self.limits
     }
 
     /// The lives whose folders nobody waits for.
@@ -159,7 +190,7 @@ impl Restore {
             let seats = own.into_iter().flat_map(|own| &own.note().seats);
             let has_seat = |life: &NodeId| seats.clone().any(|seat| seat.life == *life);
             self.unawaited.retain(has_seat);
-            (self.is_accepted, self.enough_since) = (false, None);
+            (self.is_accepted, self.enough_since, self.needed_since) = (false, None, None);
             self.holders.clear();
         }
     }
@@ -203,36 +234,62 @@ impl Restore {
         if (waits || refuses || is_outdated) && !self.is_accepted {
             return None;
         }
-        Some(view.next(&[], None, &[]).with_restored(Restored {
-            epoch: roll.last_epoch().max(view.epoch).after_stop(dice, &me.id),
-            disks: roll.disks(),
-            memories: roll.memories(),
-            holders: roll.holders(),
-            behind: roll.behind(),
-            missing: roll.left_out(),
-            is_lossy,
-        }))
+        let epoch = roll.last_epoch().max(view.epoch).after_stop(dice, &me.id);
+        let mut next = roll.restore(view, epoch);
+        if let Some(recovery) = next.recovery.as_mut().filter(|_| self.is_accepted) {
+            recovery.outages.clear();
+        }
+        Some(next)
     }
 
     /// The lives that have been waited for long enough. Nobody waits for their folders from now on. `are_all_there`: whether the view
-    /// has as many members as there can be.
-    pub(super) fn give_up(&mut self, folders: Folders<'_>, are_all_there: bool) -> Vec<NodeId> {
-        let roll = folders.are_needed().then(|| folders.roll()).flatten();
-        let roll = roll.filter(|roll| are_all_there || roll.has_enough());
-        let awaited = roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll));
+    /// has as many members as there can be. `unmet` are the known nodes without a link that a founder has to ask.
+    pub(super) fn give_up(
+        &mut self,
+        folders: Folders<'_>,
+        are_all_there: bool,
+        unmet: Vec<NodeId>,
+    ) -> Vec<NodeId> {
+        let Some(roll) = folders.are_needed().then(|| folders.roll()).flatten() else {
+            (self.enough_since, self.needed_since) = (None, None);
+            return Vec::new();
+        };
+        let awaited = self.awaited_in(&roll);
         let may_run = |(life, why): &&(NodeId, Absence)| {
             *why == Absence::NotThere && !are_all_there && !folders.contacts.is_excused(&life.name)
         };
-        if awaited.is_empty() || awaited.iter().filter(may_run).count() > 1 {
-            self.enough_since = None;
+        let are_most_there = are_all_there || roll.has_majority();
+        let has_enough =
+            are_most_there && !roll.is_lossy() && awaited.iter().filter(may_run).count() <= 1;
+        let mut lives: Vec<NodeId> = awaited.into_iter().map(|(life, _)| life).collect();
+        let has_waited = |since: &mut Option<Millis>, waits: bool, limit: Option<Millis>| {
+            let now = folders.facts.now;
+            *since = since.or(Some(now)).filter(|_| waits);
+            since
+                .zip(limit)
+                .is_some_and(|(since, limit)| now - since >= limit)
+        };
+        let is_any_missing = !lives.is_empty() || !unmet.is_empty();
+        let is_late = has_waited(
+            &mut self.needed_since,
+            are_most_there && is_any_missing,
+            self.limits.give_up_after,
+        );
+        let others = unmet
+            .into_iter()
+            .filter(|_| is_late || roll.has_everybody());
+        let others: Vec<NodeId> = others.collect();
+        let waits = has_enough && lives.len() + others.len() > 0;
+        if !has_waited(
+            &mut self.enough_since,
+            waits,
+            Some(self.limits.for_one_store()),
+        ) && !is_late
+        {
             return Vec::new();
         }
-        let now = folders.facts.now;
-        if now - *self.enough_since.get_or_insert(now) < self.patience.unwrap_or(PATIENCE) {
-            return Vec::new();
-        }
-        let lives: Vec<NodeId> = awaited.into_iter().map(|(life, _)| life).collect();
         self.forget(lives.clone());
+        lives.extend(others);
         lives
     }
 
@@ -267,21 +324,31 @@ impl Restore {
     }
 
     fn awaited_in(&self, roll: &Roll<'_>) -> Vec<(NodeId, Absence)> {
+        let is_forgotten = |life: &NodeId| self.unawaited.contains(life);
         let awaited = roll.awaited().into_iter();
-        let awaited = awaited.filter(|(seat, _)| !self.unawaited.contains(&seat.life));
+        let mut awaited = Vec::from_iter(awaited.map(|(seat, why)| (seat.life.clone(), why)));
+        awaited.retain(|(life, _)| !is_forgotten(life));
+        // An operator who forgets a node has accepted the loss, so the outdated stores need no word of their own.
+        let outdated = roll.outdated();
+        let mut lives = outdated.iter().map(|(life, _)| (*life).clone());
+        if outdated.is_empty()
+            || lives.any(|it| is_forgotten(&it))
+            || roll.left_out().iter().any(is_forgotten)
+        {
+            return awaited;
+        }
+        awaited.retain(|(life, _)| outdated.iter().all(|(it, _)| it.name != life.name));
+        awaited.extend(outdated.into_iter().map(|(life, why)| (life.clone(), why)));
         awaited
-            .map(|(seat, why)| (seat.life.clone(), why))
-            .collect()
     }
 }
 
-/// The lives of that name that a note remembers.
+/// The lives of that name that a note remembers, or that show an outdated store.
 pub(super) fn lives_of(folders: Folders<'_>, name: &NodeName) -> Vec<NodeId> {
     let roll = folders.roll();
-    let seats = roll.iter().flat_map(Roll::seats);
-    let lives = seats
-        .map(|seat| &seat.life)
-        .filter(|life| life.name == *name);
+    let seats = roll.iter().flat_map(Roll::seats).map(|seat| &seat.life);
+    let outdated = roll.iter().flat_map(Roll::outdated).map(|(life, _)| life);
+    let lives = seats.chain(outdated).filter(|life| life.name == *name);
     lives.cloned().collect()
 }
 

@@ -6,9 +6,11 @@
 
 use super::messages::Greeting;
 use crate::protocol::agreement;
+use crate::protocol::disks::Folder;
+use crate::protocol::outage::{Loss, OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking};
 use crate::protocol::ring::LIFE_MAX;
-use crate::protocol::types::NodeId;
-use crate::protocol::view::View;
+use crate::protocol::types::{Epoch, NodeId};
+use crate::protocol::view::{LOSSES_MAX, View};
 
 /// The most members of a view. A larger view is refused, and nobody is admitted to a full one.
 pub(super) const VIEW_MAX: usize = 1024;
@@ -83,6 +85,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
     let types = view.members.iter().map(|member| member.off_disk.len());
     if let Some(count) = lists
         .map(Vec::len)
+        .chain(restored.map(|it| it.previous.len().max(it.changes.len())))
         .chain(types)
         .find(|count| *count > LINKS_MAX)
     {
@@ -90,7 +93,31 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
             "has a list of {count} about disks; expected at most {LINKS_MAX}"
         ));
     }
+    check_losses(epoch, view.losses(), view.outages()).or_else(wrong)?;
     view.ids().try_for_each(|id| check_life("a view", id))
+}
+
+/// Checks the losses and outages of a view or a note of that `epoch`. A member keeps them, and looks at them for each key.
+fn check_losses(epoch: Epoch, losses: &[Loss], outages: &[Outage]) -> Result<(), String> {
+    let is_sound = |outage: &Outage| {
+        let is_small = |it: &Ranking| it.members.len() <= VIEW_MAX && it.backups < VIEW_MAX as u64;
+        outage.since <= epoch
+            && outage.absent.len() <= LINKS_MAX
+            && outage.rankings.len() <= RANKINGS_MAX
+            && outage.rankings.iter().all(is_small)
+    };
+    let are_few = losses.len() <= LOSSES_MAX && outages.len() <= OUTAGES_MAX;
+    if are_few
+        && losses.iter().all(|(_, ids)| ids.len() <= LINKS_MAX)
+        && outages.iter().all(is_sound)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "has {} losses and {} outages; expected at most {LOSSES_MAX} and {OUTAGES_MAX} that have begun, each within the limits of a view",
+        losses.len(),
+        outages.len()
+    ))
 }
 
 /// Checks that the view in `step`, if any, can follow the `installed` one.
@@ -136,6 +163,10 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
         return Err(format!(
             "a greeting has a folder of epoch {epoch}; expected at most {most}"
         ));
+    }
+    if let Some(note) = folder.map(Folder::note) {
+        check_losses(note.epoch, &note.losses, &note.outages)
+            .map_err(|what| format!("the note in a greeting {what}"))?;
     }
     let lists = [
         ("known nodes", greeting.known.len()),

@@ -3,7 +3,7 @@
 //! Rule: **Next view** (views).
 //!
 //! The most urgent change comes first: evict failed members, drop leavers that have handed over, take over other terms, admit a
-//! joiner, go on from the folders, mark this node as leaving, and at last change nothing but the epoch.
+//! joiner, go on from the folders, end a loss or an outage, mark this node as leaving, and at last change nothing but the epoch.
 //!
 //! [`Wishes`] owns what it has to remember during one view. It reads the facts, the health of the members, and the [`Needs`] of the
 //! other rules.
@@ -35,6 +35,10 @@ pub(super) struct Needs<'a> {
     pub(super) after_loss: Option<Epoch>,
     /// The view that goes on from the folders, if the installed one waits for nobody any more.
     pub(super) restored: Option<View>,
+    /// The view in which a loss or an outage changes.
+    pub(super) recovered: Option<View>,
+    /// Whether an operator has asked this node for that view, so that no other member proposes it.
+    pub(super) is_ordered: bool,
 }
 
 /// What has happened in the installed view that bears on the next one.
@@ -83,6 +87,9 @@ impl Wishes {
             at_once(view.next(&[], needs.joiner, &[]))
         } else if needs.restored.is_some() {
             in_turn(needs.restored.clone()?)
+        } else if let Some(view) = needs.recovered.clone() {
+            let rank = if needs.is_ordered { 0 } else { rank };
+            Some(Wish { view, rank })
         } else if needs.leaves {
             at_once(view.next(&[], None, std::slice::from_ref(&facts.me.id)))
         } else if needs.has_voted || self.renews && facts.synced {
@@ -106,7 +113,8 @@ impl Wishes {
         // And it would empty its folder before the other disks have what its last life had.
         let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
             && joiner.is_none_or(|joiner| joiner.folder.is_none())
-            && !facts.view.waits();
+            && !facts.view.waits()
+            && !facts.view.tracks_losses();
         Some(facts.view.next(out, joiner.filter(|_| may_join), &[]))
     }
 }

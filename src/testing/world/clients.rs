@@ -113,6 +113,7 @@ pub(super) fn outcome_of(answer: Answer) -> Result<Blob, CallError> {
         Answer::Reply(outcome) => return Ok(outcome),
         Answer::Overloaded => CallError::Overloaded,
         Answer::Full => CallError::Full,
+        Answer::Unavailable => CallError::PossibleLoss(Vec::new()),
         Answer::Leaving => CallError::Leaving,
         Answer::NotHosted => CallError::NotHosted,
         Answer::NotServing => CallError::Suspended(Vec::new()),

@@ -72,6 +72,7 @@ fn restored_view() -> View {
         behind: vec![id("c@h")],
         missing: vec![id("d@h")],
         is_lossy: true,
+        ..Restored::default()
     })
 }
 
@@ -293,6 +294,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    is_incomplete: false,
                     to: 1 << 61,
                     keys: Vec::new(),
                     count: Some(1),
@@ -310,6 +312,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    is_incomplete: false,
                     to: 1 << 61,
                     keys: vec![key("ac")],
                     count: Some(300),
@@ -322,6 +325,7 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    is_incomplete: false,
                     to: u64::MAX,
                     keys: vec![key("a"), key("b")],
                     count: None,

@@ -29,6 +29,7 @@ fn question(to: u64, selection: &Selection) -> Msg {
 fn page(to: u64, names: &[&str], count: Option<u64>) -> Page {
     let keys = names.iter().map(|name| Key::new(Kind(1), *name)).collect();
     Page {
+        is_incomplete: false,
         to,
         keys,
         count,

@@ -6,6 +6,7 @@ use crate::protocol::engine::barrier::Barrier;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::inquiry::Inquiries;
 use crate::protocol::engine::leave;
+use crate::protocol::engine::proof::Proof;
 use crate::protocol::engine::slots::Stock;
 use crate::protocol::types::Key;
 use crate::protocol::view::View;
@@ -24,6 +25,7 @@ impl Engine {
         let Some(mut change) = self.cx.layout.install(view, self.cx.planted) else {
             return;
         };
+        self.cx.proof = Proof::of(self.cx.layout.view(), self.cx.planted);
         if stock.is_some() {
             // Any disk may bring a later state of any key, so no home has authority, and no copy is known to be in place.
             self.cx.layout.forget_lineage();

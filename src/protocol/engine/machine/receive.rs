@@ -132,6 +132,11 @@ impl Engine {
                 let key = self.touch(&key, out);
                 self.router().turn_away(&key, &Answer::Full, out);
             }
+            Msg::Unavailable { key } => {
+                let key = self.touch(&key, out);
+                self.router().turn_away(&key, &Answer::Unavailable, out);
+                self.locator().turn_away(&key, out);
+            }
             Msg::Grant {
                 key,
                 gen_,

@@ -13,7 +13,7 @@ use crate::protocol::engine::store::lagging::Listed;
 use crate::protocol::engine::store::queue::Queue;
 use crate::protocol::engine::store::table::{Role, Tagged};
 use crate::protocol::snapshot::is_blank;
-use crate::protocol::types::{Epoch, NodeId};
+use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
 pub(crate) type Acks = u16;
@@ -203,6 +203,11 @@ impl Slot {
     /// Whether the slot has only the replies to past requests, and no state: the server was deleted, or its calls have failed.
     pub(crate) fn has_lost_its_state(&self) -> bool {
         !self.data().is_empty() && is_blank(self.data())
+    }
+
+    /// Whether a member that is missing in an outage may have a later version than this slot of `key`.
+    pub(crate) fn lacks_proof(&self, cx: &Context, key: &Key) -> bool {
+        cx.proof.is_lacking(key, Some(self.version().0))
     }
 
     /// The encoded snapshot of the server.

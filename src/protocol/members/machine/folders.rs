@@ -5,8 +5,9 @@ use crate::protocol::disks::{self, Absence, Ending, Folder, Note};
 use crate::protocol::members::admission::twin_of;
 use crate::protocol::members::interface::{Effect, Wait};
 use crate::protocol::members::messages::Role;
-use crate::protocol::members::restore;
-use crate::protocol::types::{NodeId, NodeName};
+use crate::protocol::members::{outages, restore};
+use crate::protocol::types::{Member, NodeId, NodeName};
+use crate::protocol::view::View;
 
 impl Members {
     /// The nodes that this one waits for because of a folder, and why.
@@ -28,11 +29,16 @@ impl Members {
             };
             (life.name, wait)
         };
-        let mut waits = Vec::from_iter(self.restore.awaited(folders).into_iter().map(wait));
+        let mut waits = Vec::from_iter(self.awaited().into_iter().map(wait));
+        if facts.view.members.len() == 1 {
+            let twins = folders.twins().map(|id| id.name.clone());
+            waits.extend(twins.map(|name| (name, Wait::HasSameFolder)));
+        }
         if waits.is_empty() && facts.view.waits() {
             waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
         waits.sort_by(|a, b| a.0.cmp(&b.0));
+        waits.dedup();
         waits
     }
 
@@ -87,7 +93,7 @@ impl Members {
         let replaced = restore.replaced(self.folders(), &self.health);
         let members = self.facts.view.members.len();
         let are_all_there = self.roll_call.is_by_number() && members >= self.roll_call.begin_with();
-        let given_up = restore.give_up(self.folders(), are_all_there);
+        let given_up = restore.give_up(self.folders(), are_all_there, self.unmet());
         self.restore = restore;
         let given_up = given_up
             .iter()
@@ -106,7 +112,7 @@ impl Members {
     /// node that runs without its folder is not dead.
     pub(super) fn split_forget(&self, names: &[NodeName]) -> (Vec<NodeId>, Vec<NodeName>) {
         let (folders, facts) = (self.folders(), &self.facts);
-        let awaited = self.restore.awaited(folders);
+        let awaited = self.awaited();
         let is_only_awaited = |name: &&NodeName| {
             let runs = facts.links.has_name(name) || **name == facts.me.id.name;
             let is_known = self.contacts.last_life(name).is_some();
@@ -117,13 +123,25 @@ impl Members {
         (lives.collect(), dead.cloned().collect())
     }
 
-    /// Whether the other disks have all that the folder of a newcomer may have, so that it need not set its records aside. None while
-    /// that is to come.
-    pub(super) fn may_empty_folder(&self, newcomer: &NodeId) -> Option<bool> {
-        let folder = self.greetings.of(newcomer).map(|it| it.folder.as_ref());
-        match folder.is_some_and(|it| it.is_none_or(|it| !it.found.has_records)) {
-            true => Some(true),
-            false => self.disks.have_all(self.facts.now, &self.facts.view),
+    /// Adapts the view that admits `joiner` to what its store has. `have_all`: whether the other disks have all copies.
+    pub(super) fn admit(&self, mut view: View, joiner: &Member, have_all: bool) -> View {
+        let shown = self
+            .greetings
+            .of(&joiner.id)
+            .and_then(|it| it.folder.as_deref());
+        if view.waits() || outages::is_missed(&view, joiner, shown) {
+            return view.waiting();
+        }
+        let Some(folder) = shown.filter(|it| it.found.has_records) else {
+            return view;
+        };
+        if view.tracks_losses() && folder.note().is_ahead_of(&view) {
+            view.report_loss((view.epoch, vec![joiner.id.clone()]));
+        }
+        // A node of an earlier release keeps its records only after a possible loss.
+        match have_all || joiner.knows_outages {
+            true => view,
+            false => view.after_loss(),
         }
     }
 
@@ -132,6 +150,25 @@ impl Members {
         let found = self.disks.folder().map(|folder| &folder.found);
         let found = found.filter(|found| found.has_records);
         self.facts.has_records_of = found.and_then(|found| Some(found.note.mark()?.cluster));
+    }
+
+    /// The lives whose stores the whole cluster waits for, or else some of its keys.
+    fn awaited(&self) -> Vec<(NodeId, Absence)> {
+        let mut awaited = self.restore.awaited(self.folders());
+        if !self.facts.view.waits() {
+            awaited.extend(outages::awaited(&self.facts.view));
+        }
+        awaited
+    }
+
+    /// The known nodes without a link that this node would have to ask before it founds a cluster.
+    fn unmet(&self) -> Vec<NodeId> {
+        if self.facts.role != Role::Looks {
+            return Vec::new();
+        }
+        let everybody = self.everybody();
+        let names = everybody.to_ask();
+        names.filter_map(|name| self.silent_life_of(name)).collect()
     }
 
     /// The last known life of that name, unless this node hears a node of that name.

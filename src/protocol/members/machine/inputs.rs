@@ -13,6 +13,7 @@ use crate::protocol::members::interface::{Effect, Failure, Input, Neighbour, ans
 use crate::protocol::members::leave::Leave;
 use crate::protocol::members::messages::{Msg, Refusal, Role};
 use crate::protocol::members::news;
+use crate::protocol::members::outages::{self, Order};
 use crate::protocol::members::sound;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 
@@ -41,6 +42,7 @@ impl Members {
         if self.stopped {
             return;
         }
+        self.drive_eviction(out);
         self.pinger().tell_unheard(out);
         self.drive_leave(out);
         if self.stopped {
@@ -76,11 +78,7 @@ impl Members {
                 }
             }
             Input::Forget { names, token } => self.on_forget(&names, token, out),
-            Input::AcceptLoss { token } if facts.view.waits() => {
-                self.restore.accept();
-                out.push(answer(token, Ok(())));
-            }
-            Input::AcceptLoss { token } => self.losses.accept(facts, &self.greetings, token, out),
+            Input::AcceptLoss { token } => self.on_accept_loss(token, out),
             Input::Leave { for_good, token } => match self.leave {
                 Some(_) => out.push(answer(token, Err(Failure::NotMember))),
                 None => self.leave = Some(Leave::new(facts.now, for_good, token)),
@@ -163,6 +161,7 @@ impl Members {
             }
             Msg::Refused(Refusal::NameInUse) => self.on_name_in_use(from, out),
             Msg::Refused(Refusal::Evicted { known }) => self.on_stale(known, out),
+            Msg::LossAccepted { .. } if self.has_losses_in_view() => {}
             Msg::LossAccepted { epoch } => self.losses.on_accepted(epoch),
             Msg::Farewell {
                 epoch,
@@ -233,7 +232,9 @@ impl Members {
         if self.heartbeat.every(GREETING_HEARTBEATS) {
             self.greetings.repeat();
         }
-        self.forgets.fail_late(facts.now, self.waiting_for(), out);
+        let missing = self.waiting_for();
+        self.outages.fail_late(facts.now, missing.clone(), out);
+        self.forgets.fail_late(facts.now, missing, out);
         if let Some(outvoted) = &self.outvoted {
             outvoted.repeat(facts, out);
         }
@@ -298,6 +299,25 @@ impl Members {
         }
     }
 
+    fn on_accept_loss(&mut self, token: u64, out: &mut Vec<Effect>) {
+        let facts = &self.facts;
+        if facts.view.waits() {
+            self.restore.accept();
+            out.push(answer(token, Ok(())));
+        } else if self.has_losses_in_view() {
+            let order = Order::Accept(facts.view.epoch);
+            self.outages.order(facts, order, token, out);
+        } else {
+            self.losses.accept(facts, &self.greetings, token, out);
+        }
+    }
+
+    /// Whether only another view can end the reports of this node.
+    fn has_losses_in_view(&self) -> bool {
+        let view = &self.facts.view;
+        view.tracks_losses() && !view.losses().is_empty()
+    }
+
     fn on_forget(&mut self, names: &[NodeName], token: u64, out: &mut Vec<Effect>) {
         let (unawaited, dead) = self.split_forget(names);
         let (facts, contacts) = (&self.facts, &mut self.contacts);
@@ -307,7 +327,15 @@ impl Members {
                 for id in &members {
                     self.mark_dead(id.clone(), out);
                 }
-                self.forgets.wait_for(&self.facts, members, token, out);
+                let absent = outages::awaited(&self.facts.view).map(|(life, _)| life);
+                let absent = Vec::from_iter(absent.filter(|life| names.contains(&life.name)));
+                match absent.is_empty() || self.facts.view.waits() {
+                    true => self.forgets.wait_for(&self.facts, members, token, out),
+                    // Evictions come before that view.
+                    false => self
+                        .outages
+                        .order(&self.facts, Order::Forget(absent), token, out),
+                }
             }
             Err(failure) => out.push(answer(token, Err(failure))),
         }

@@ -13,8 +13,20 @@ use crate::protocol::members::interface::{Effect, Failure};
 use crate::protocol::members::leave::{self, Leave, Prospects};
 use crate::protocol::members::messages::{Greeting, Role};
 use crate::protocol::members::sound;
-use crate::protocol::types::{ClusterId, Epoch, NodeId};
+use crate::protocol::types::{ClusterId, Epoch, Millis, NodeId};
 use crate::protocol::view::View;
+
+/// For how long a node that was voted out waits for its last cut at most.
+const LAST_CUT_MAX: Millis = Millis(1_000);
+
+/// A node that was voted out, and keeps its memory until the disk has it. If it was only paused, no other member may have its last changes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Evicted {
+    /// The view without this node.
+    view: View,
+    cut: u64,
+    until: Millis,
+}
 
 impl Members {
     /// Decides whether this node follows, starts over or founds a cluster, and tells the others.
@@ -90,6 +102,26 @@ impl Members {
         if let Some(leave) = self.leave.take() {
             return self.finish_leave(leave, out);
         }
+        if self.evicted.is_some() {
+            return;
+        }
+        let (view, until) = (view.clone(), self.facts.now + LAST_CUT_MAX);
+        match self.disks.flush() {
+            Some(cut) => self.evicted = Some(Evicted { view, cut, until }),
+            None => self.start_over(&view, out),
+        }
+    }
+
+    /// Begins the next life of a node that was voted out, when its last cut is on disk or takes too long.
+    pub(super) fn drive_eviction(&mut self, out: &mut Vec<Effect>) {
+        let is_over =
+            |it: &mut Evicted| self.disks.has_written(it.cut) || self.facts.now >= it.until;
+        if let Some(evicted) = self.evicted.take_if(is_over) {
+            self.start_over(&evicted.view, out);
+        }
+    }
+
+    fn start_over(&mut self, view: &View, out: &mut Vec<Effect>) {
         self.contacts.learn_view(self.facts.now, view);
         self.entry.on_evicted(&self.facts);
         let namesake = view.named(&self.facts.me.id.name);
@@ -116,6 +148,7 @@ impl Members {
 
     pub(super) fn finish_leave(&mut self, leave: Leave, out: &mut Vec<Effect>) {
         self.forgets.abandon(out);
+        self.outages.abandon(out);
         self.connects.abandon(out);
         self.stop(self.facts.synced, leave.is_for_good(), out);
         out.push(leave.answer(Ok(())));
@@ -214,6 +247,7 @@ impl Members {
     /// Begins a new life, alone, with an incarnation above `known`. The driver drops the connections and the state.
     fn begin_next_life(&mut self, known: u64, out: &mut Vec<Effect>) {
         self.forgets.abandon(out);
+        self.outages.abandon(out);
         if let Some(leave) = self.leave.take() {
             out.push(leave.answer(Err(Failure::Overtaken)));
         }

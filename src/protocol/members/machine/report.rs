@@ -4,7 +4,8 @@ use super::Members;
 use crate::protocol::disks::{self, Standing};
 use crate::protocol::members::interface::Status;
 use crate::protocol::members::messages::Role;
-use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+use crate::protocol::outage::Loss;
+use crate::protocol::types::{Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
 impl Members {
@@ -77,7 +78,7 @@ impl Members {
         Some((needed, needed - missing))
     }
 
-    /// The nodes that this one waits for, while it answers nobody.
+    /// The nodes that this one waits for: while it answers nobody, or for the keys of an outage.
     pub fn waiting_for(&self) -> Vec<NodeName> {
         let (mut names, waits) = (self.missing(), self.waits());
         // Each newcomer brings a new view, in which the members have not answered yet.
@@ -109,7 +110,7 @@ impl Members {
     }
 
     /// The losses reported so far, oldest first: the epoch in which each was found, and the nodes that had vanished.
-    pub fn possible_loss(&self) -> &[(Epoch, Vec<NodeId>)] {
+    pub fn possible_loss(&self) -> &[Loss] {
         self.losses.reports()
     }
 

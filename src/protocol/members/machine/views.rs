@@ -26,24 +26,33 @@ impl Members {
         let joiner = self
             .admission
             .next_joiner(facts, health, self.refuses_loss());
-        let may_empty = joiner.map_or(Some(true), |it| self.may_empty_folder(&it.id));
+        let needs_disks = joiner.is_some() || !facts.view.outages().is_empty();
+        let have_all = needs_disks
+            .then(|| self.disks.have_all(facts.now, &facts.view))
+            .flatten();
+        let joiner = joiner.filter(|it| it.folder.is_none() || have_all.is_some());
+        let is_durable = facts.synced && have_all.is_some();
+        let recovered = self
+            .outages
+            .next_view(facts, self.restore.limits(), is_durable);
         let everybody_follows = self.everybody().follows();
         self.vote.let_survivors_decide(everybody_follows);
         let agreement = self.vote.agreement();
         let needs = Needs {
-            joiner: joiner.filter(|_| may_empty.is_some()),
+            joiner,
             restored,
+            recovered,
+            is_ordered: self.outages.has_orders(),
             leaves: self.leave.is_some() && leave::wants_mark(facts),
             has_voted: agreement.voted(),
             after_loss: everybody_follows
                 .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
         };
         let wish = self.wishes.choose(facts, health, &needs).map(|wish| {
-            let view = self.losses.judge(facts, health, wish.view);
-            // After a possible loss, a newcomer sets its records aside.
-            let is_needed =
-                may_empty == Some(false) && joiner.is_some_and(|it| view.contains(&it.id));
-            let view = if is_needed { view.after_loss() } else { view };
+            let mut view = self.losses.judge(facts, health, wish.view, self.note());
+            if let Some(joiner) = joiner.filter(|it| view.contains(&it.id)) {
+                view = self.admit(view, joiner, have_all == Some(true));
+            }
             Wish { view, ..wish }
         });
         if let Some(next) = self.turn.next_move(facts, agreement, wish, &mut self.dice) {
@@ -159,6 +168,7 @@ impl Members {
         files::remember(facts, &self.contacts, out);
         if let (Toll::Restored(_), Some(folder)) = (&toll, self.disks.folder())
             && folder.note().is_of(facts.view.cluster)
+            && !facts.view.tracks_losses()
         {
             self.losses.recall(&folder.note().losses, out);
         }
@@ -166,6 +176,7 @@ impl Members {
         let facts = &self.facts;
         out.push(Effect::Install(facts.view.clone()));
         self.losses.install(facts, toll, out);
+        self.outages.install(facts, out);
         self.forgets.answer_decided(&facts.view, out);
         self.admission.install(facts, out);
         self.pinger().ping_all(out);

@@ -1,0 +1,203 @@
+//! Opens an [outage](crate::protocol::outage), takes its members back, and ends it. It also carries out `accept_loss` and `forget` for the
+//! losses that a view carries.
+//!
+//! Rule: **Outages** (disks).
+//!
+//! Invariant: the keys of an outage wait until their stores are back, or until an operator or an operator's option gives them up.
+//!
+//! - *The proposer opens the outage* in the view that evicts the members, so no request runs in between.
+//! - *No tombstone is dropped meanwhile*: see `disks/settling.rs`. So the missing stores revive nothing when they come back.
+//! - *A store comes back through a view that waits.* All members read their stores, and merge them as in a cold start: see `restore.rs`.
+//! - *If some stores stay away*, those that are back count as witnesses again after a minute. Their records must be on the other disks
+//!   by then, since each may be the only copy.
+//!
+//! [`Outages`] owns the commands that wait, and since when this node knows each outage.
+
+use super::commands::Commands;
+use super::facts::Facts;
+use super::interface::{Effect, Failure, answer};
+use super::restore::Limits;
+use crate::protocol::defect::Defect;
+use crate::protocol::disks::{Absence, Folder, Note};
+use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+use crate::protocol::view::View;
+
+/// What this node needs to end the outages of its view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Outages {
+    orders: Commands<Order>,
+    /// The first epoch of each outage, and when this node has learnt of it.
+    seen: Vec<(Epoch, Millis)>,
+    /// The last view that merged the stores, and when this node has learnt of it.
+    merged: (Epoch, Millis),
+}
+
+/// What an operator wants of the next view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Order {
+    /// End all outages and notices up to that epoch.
+    Accept(Epoch),
+    /// Wait no longer for the stores of these incarnations.
+    Forget(Vec<NodeId>),
+}
+
+impl Outages {
+    /// Answers the command `token` as soon as a view has carried out the order.
+    pub(super) fn order(&mut self, facts: &Facts, order: Order, token: u64, out: &mut Vec<Effect>) {
+        match self.orders.is_full() {
+            true => out.push(answer(token, Err(Failure::Overtaken))),
+            false => self.orders.push(facts, order, token),
+        }
+    }
+
+    /// Whether only this node knows why the view should change.
+    pub(super) fn has_orders(&self) -> bool {
+        !self.orders.is_empty()
+    }
+
+    /// Takes the view just installed.
+    pub(super) fn install(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
+        let (view, now) = (&facts.view, facts.now);
+        let seen = |it: &Outage| (it.since, self.seen_at(it).unwrap_or(now));
+        self.seen = view.outages().iter().map(seen).collect();
+        if let Some(restored) = view.restored().filter(|it| it.epoch != self.merged.0) {
+            self.merged = (restored.epoch, now);
+        }
+        let is_done = |order: &Order| {
+            let mut next = view.clone();
+            order.carry_out(&mut next);
+            next == *view
+        };
+        self.orders.answer(|it| is_done(&it.about), &Ok(()), out);
+    }
+
+    /// Fails the commands that have taken too long, since the `missing` nodes do not answer.
+    pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
+        let failure = Err(Failure::Waits(missing));
+        self.orders.answer(|it| it.is_late(now), &failure, out);
+    }
+
+    /// Fails all commands, since this incarnation ends.
+    pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
+        self.orders.answer(|_| true, &Err(Failure::Overtaken), out);
+    }
+
+    /// The next view, if a loss or an outage changes. `is_durable`: whether all copies of the installed view are on the disks.
+    pub(super) fn next_view(
+        &self,
+        facts: &Facts,
+        limits: Limits,
+        is_durable: bool,
+    ) -> Option<View> {
+        let view = &facts.view;
+        if view.waits() || view.outages().is_empty() && self.orders.is_empty() {
+            return None;
+        }
+        let mut next = view.next(&[], None, &[]);
+        for order in self.orders.iter() {
+            order.about.carry_out(&mut next);
+        }
+        let has_waited = facts.now - self.merged.1 >= limits.for_one_store();
+        for outage in next.outages().to_vec() {
+            let waited = facts.now - self.seen_at(&outage).unwrap_or(facts.now);
+            let is_late = limits.give_up_after.is_some_and(|it| waited >= it)
+                || facts.planted.has(Defect::TimeGivesUp) && waited >= limits.for_one_store();
+            let is_witness = |it: &Absent| view.has_back(it) && it.has_all;
+            let may_come = |it: &Absent| is_awaited(view, it) && !has_store(view, it);
+            if outage.absent.iter().any(is_witness) {
+                if is_durable && (has_waited || is_late || !outage.absent.iter().any(may_come)) {
+                    let mut rest = outage.clone();
+                    rest.absent.retain(|it| !is_witness(it));
+                    next.continue_outage(outage.since, rest.narrowed());
+                }
+            } else if is_late || !outage.absent.iter().any(|it| is_awaited(view, it)) {
+                next.give_up_outage(outage.since);
+            }
+        }
+        (next.recovery != view.recovery).then_some(next)
+    }
+
+    fn seen_at(&self, outage: &Outage) -> Option<Millis> {
+        let seen = self.seen.iter().find(|(since, _)| *since == outage.since);
+        seen.map(|(_, at)| *at)
+    }
+}
+
+impl Order {
+    fn carry_out(&self, view: &mut View) {
+        let Some(recovery) = &mut view.recovery else {
+            return;
+        };
+        match self {
+            Self::Accept(epoch) => {
+                recovery.outages.retain(|it| it.since > *epoch);
+                recovery.losses.retain(|(since, _)| since > epoch);
+            }
+            Self::Forget(lives) => {
+                let absent = recovery.outages.iter_mut().flat_map(|it| &mut it.absent);
+                absent.for_each(|it| it.is_forgotten |= lives.contains(&it.life));
+            }
+        }
+    }
+}
+
+/// The outage that begins with the view `next`. The `rankings` are those since the barrier of `base`, and `note` is the proposer's. None
+/// if the proposer cannot tell which keys are concerned.
+pub(super) fn open<'a>(
+    next: &View,
+    (base, rankings): (Epoch, &[Ranking]),
+    vanished: impl Iterator<Item = &'a NodeId>,
+    note: &Note,
+) -> Option<Outage> {
+    let absent = |life: &NodeId| {
+        let seat = note.seats.iter().find(|seat| seat.life == *life)?;
+        Some(Absent {
+            life: life.clone(),
+            folder: seat.folder,
+            changes: seat.changes,
+            until: seat.until,
+            is_forgotten: false,
+            back: None,
+            has_all: false,
+        })
+    };
+    let outage = Outage {
+        since: next.epoch,
+        base,
+        rankings: rankings.to_vec(),
+        absent: vanished.map(absent).collect::<Option<_>>()?,
+    };
+    (outage.narrowed()).filter(|_| next.outages().len() < OUTAGES_MAX)
+}
+
+/// Whether `joiner` has a store that an outage misses. `shown` is that store, if the joiner has shown it.
+pub(super) fn is_missed(view: &View, joiner: &Member, shown: Option<&Folder>) -> bool {
+    let mut absent = view.outages().iter().flat_map(|it| &it.absent);
+    absent.any(|it| {
+        let has_records = shown.is_none_or(|folder| folder.note().begun <= it.until);
+        it.folder == joiner.folder && has_records && !view.has_back(it)
+    })
+}
+
+/// The incarnations whose stores the outages of `view` wait for, and why.
+pub(super) fn awaited(view: &View) -> impl Iterator<Item = (NodeId, Absence)> {
+    let absent = view.outages().iter().flat_map(|it| &it.absent);
+    absent.filter(|it| is_awaited(view, it)).map(|it| {
+        let why = match view.named(&it.life.name) {
+            _ if has_store(view, it) => Absence::OldCopy,
+            Some(_) => Absence::OtherFolder,
+            None => Absence::NotThere,
+        };
+        (it.life.clone(), why)
+    })
+}
+
+fn is_awaited(view: &View, absent: &Absent) -> bool {
+    !absent.is_forgotten && !view.has_back(absent)
+}
+
+/// Whether a member has the store of that incarnation, with whatever is left in it.
+fn has_store(view: &View, absent: &Absent) -> bool {
+    view.members.iter().any(|it| it.folder == absent.folder)
+}
