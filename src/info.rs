@@ -39,7 +39,8 @@ impl ViewInfo {
     /// with [`CallError::PossibleLoss`](crate::CallError::PossibleLoss), and lists are incomplete, until the nodes are back.
     pub fn missing_nodes(&self) -> Vec<NodeName> {
         let is_lost = |name: &&NodeName| self.possible_loss.iter().any(|(_, it)| it.contains(name));
-        let awaited = self.waiting_for.iter().filter(|_| self.status.answers());
+        let all_wait = matches!(self.status, Status::Joining | Status::Refusing);
+        let awaited = self.waiting_for.iter().filter(|_| !all_wait);
         awaited.filter(is_lost).cloned().collect()
     }
 
@@ -219,7 +220,7 @@ impl fmt::Display for TimerInfo {
 pub(crate) fn outage(missing: &[NodeName]) -> String {
     let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
     format!(
-        "some actors are unavailable, since their latest state may be only on the disks of {}; all others are served; start these nodes with their data directories, and the actors come back; if they are gone for good, 'forget {}' or 'accept_loss' gives their data up",
+        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, 'forget {}' or 'accept_loss' gives their data up",
         names.join(", "),
         names.join(" ")
     )

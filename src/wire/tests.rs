@@ -4,6 +4,7 @@ mod calls;
 mod later;
 pub(crate) mod recorded;
 mod samples;
+mod stored;
 
 use proptest::prelude::*;
 

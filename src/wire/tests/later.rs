@@ -286,6 +286,7 @@ enum NewAnswer {
     _NotHosted,
     _Elsewhere,
     _Condemned,
+    _Unavailable,
     DiskFull(u64),
 }
 

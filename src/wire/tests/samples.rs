@@ -10,15 +10,13 @@ use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
-use crate::protocol::ring::{Ids, RING_LEN, Ring};
 use crate::protocol::site::Site;
-use crate::protocol::snapshot::{Content, Snapshot, Timer};
 use crate::protocol::types::{
     FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
 };
 use crate::protocol::view::{Restored, View};
 
-fn id(name: &str) -> NodeId {
+pub(super) fn id(name: &str) -> NodeId {
     NodeId::new(name, 1_700_000_000_000)
 }
 
@@ -58,7 +56,7 @@ fn view() -> View {
 }
 
 /// A view whose member has a folder, and that has gone on from the folders once.
-fn restored_view() -> View {
+pub(super) fn restored_view() -> View {
     let member = Member {
         folder: Some(FolderId(u64::MAX)),
         off_disk: vec![Kind::of("room")],
@@ -76,7 +74,7 @@ fn restored_view() -> View {
     })
 }
 
-fn folder() -> Folder {
+pub(super) fn folder() -> Folder {
     let mut note = Note::default().emptied_in(&restored_view());
     (note.base, note.horizon, note.changes) = (Epoch(3), Epoch(2), 70_000);
     let found = Found {
@@ -253,6 +251,8 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
         ("Report: copy", report(Report::Copy { gen_, ver, data })),
         ("Report: nothing", report(Report::Nothing)),
         ("Full", Msg::Full { key: key("a") }),
+        ("Unavailable", Msg::Unavailable { key: key("a") }),
+        ("Reply: unavailable", reply(Answer::Unavailable)),
         ("Changed", Msg::Changed { key: key("a") }),
         (
             "ListKeys",
@@ -587,49 +587,4 @@ fn whole_frames_are_read_and_written_as_recorded() {
         Some((cluster, head, messages.len()))
     };
     check("frames", &samples, write, read);
-}
-
-#[test]
-fn the_backups_of_servers_are_read_and_written_as_recorded() {
-    let mut ring = Ring::default();
-    for n in 0..2 * RING_LEN as u128 {
-        let ids = Ids {
-            once: (n % 2 == 0).then_some(RequestId(n << 64)),
-            id: (n % 3 == 0).then_some(RequestId(n)),
-            ..Ids::default()
-        };
-        ring.remember(ids, &[n as u8], 3);
-    }
-    ring.pass(1_700_000_000_000);
-    let backup = |content, ring: &Ring| Snapshot {
-        content,
-        ring: ring.clone(),
-        ..Snapshot::default()
-    };
-    let (state, none) = (Blob::from(b"state"), Ring::default());
-    let timer = Timer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
-    let named = Snapshot {
-        named: vec![Timer {
-            name: "rounds".into(),
-            every: 60_000,
-            late: 1_000,
-            first_since: 1_700_000_002_000,
-            ..timer.clone()
-        }],
-        ..backup(Content::State(state.clone()), &ring)
-    };
-    let samples = [
-        ("deleted", backup(Content::Nothing, &none)),
-        ("a state", backup(Content::State(state.clone()), &none)),
-        (
-            "a state and a timer",
-            backup(Content::Timed(timer, state.clone()), &none),
-        ),
-        (
-            "a state and what clients asked",
-            backup(Content::State(state), &ring),
-        ),
-        ("a timer with a name", named),
-    ];
-    check_growing("backups", &samples);
 }

@@ -1,0 +1,83 @@
+//! A sample of each kind of backup, and of what views and stores say about losses, for `recorded.rs`.
+
+use super::recorded::check_growing;
+use super::samples::{folder, id, restored_view};
+use crate::protocol::blob::Blob;
+use crate::protocol::outage::{Absent, Outage};
+use crate::protocol::ring::{Ids, RING_LEN, Ring};
+use crate::protocol::snapshot::{Content, Snapshot, Timer};
+use crate::protocol::types::{Epoch, FolderId, RequestId};
+
+#[test]
+fn the_backups_of_servers_are_read_and_written_as_recorded() {
+    let mut ring = Ring::default();
+    for n in 0..2 * RING_LEN as u128 {
+        let ids = Ids {
+            once: (n % 2 == 0).then_some(RequestId(n << 64)),
+            id: (n % 3 == 0).then_some(RequestId(n)),
+            ..Ids::default()
+        };
+        ring.remember(ids, &[n as u8], 3);
+    }
+    ring.pass(1_700_000_000_000);
+    let backup = |content, ring: &Ring| Snapshot {
+        content,
+        ring: ring.clone(),
+        ..Snapshot::default()
+    };
+    let (state, none) = (Blob::from(b"state"), Ring::default());
+    let timer = Timer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
+    let named = Snapshot {
+        named: vec![Timer {
+            name: "rounds".into(),
+            every: 60_000,
+            late: 1_000,
+            first_since: 1_700_000_002_000,
+            ..timer.clone()
+        }],
+        ..backup(Content::State(state.clone()), &ring)
+    };
+    let samples = [
+        ("deleted", backup(Content::Nothing, &none)),
+        ("a state", backup(Content::State(state.clone()), &none)),
+        (
+            "a state and a timer",
+            backup(Content::Timed(timer, state.clone()), &none),
+        ),
+        (
+            "a state and what clients asked",
+            backup(Content::State(state), &ring),
+        ),
+        ("a timer with a name", named),
+    ];
+    check_growing("backups", &samples);
+}
+
+#[test]
+fn losses_and_outages_are_read_and_written_as_recorded() {
+    let (mut view, mut folder) = (restored_view(), folder());
+    view.members[0].knows_outages = true;
+    let absent = Absent {
+        life: id("d@h"),
+        folder: Some(FolderId(7)),
+        changes: 70_000,
+        until: Epoch(299),
+        is_forgotten: true,
+        back: Some(id("e@h")),
+        has_all: true,
+    };
+    let outage = Outage {
+        since: Epoch(300),
+        base: Epoch(298),
+        rankings: vec![view.ranking()],
+        absent: vec![absent],
+    };
+    view.report_loss((outage.since, vec![id("d@h")]));
+    view.continue_outage(outage.since, Some(outage));
+    if let Some(restored) = view.recovery.as_mut().and_then(|it| it.restored.as_mut()) {
+        (restored.previous, restored.changes) = (vec![id("a@h")], vec![(FolderId(8), 9)]);
+    }
+    folder.found.note.enter(&view);
+    (folder.found.is_damaged, folder.found.previous) = (true, Some(Epoch(4)));
+    check_growing("outages", &[("a view and a store", (view, folder))]);
+}
