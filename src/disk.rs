@@ -19,6 +19,7 @@ mod error;
 mod file;
 mod place;
 mod room;
+mod stopped;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -27,4 +28,5 @@ pub(crate) use batch::{Batch, Entry};
 pub(crate) use error::Error;
 pub(crate) use place::Place;
 pub(crate) use room::Limit;
+pub(crate) use stopped::{find_stores, read_store};
 pub(crate) use store::{Contents, Store};

@@ -236,6 +236,12 @@ fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     Ok(lock)
 }
 
+/// Whether a running node uses the `NAME.disk` at `dir`. This creates no file.
+pub(super) fn is_locked(dir: &Path) -> bool {
+    let lock = File::open(dir.join(LOCK));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
 /// Whether a path leads to the file that is open.
 pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
     let id = |it: &Metadata| (it.dev(), it.ino());

@@ -1,6 +1,6 @@
 //! The store appends batches to its newest file. It begins a new file in each process, so that no torn end is in the middle of one.
 
-mod read;
+pub(super) mod read;
 
 use std::fs::{self, File};
 use std::io::{self, Write};

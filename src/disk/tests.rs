@@ -2,6 +2,7 @@
 
 mod damage;
 mod folders;
+mod stopped;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -28,7 +28,7 @@ pub(crate) struct Contents {
 
 /// The files that count.
 #[derive(Debug)]
-pub(super) struct Files {
+pub(in crate::disk) struct Files {
     /// The number of the first one.
     pub(super) first: u64,
     /// Their lengths.
@@ -83,7 +83,7 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
 }
 
 /// Passes all entries of the store in `dir` to `take`, oldest first.
-pub(super) fn all(
+pub(in crate::disk) fn all(
     dir: &Path,
     mut take: impl FnMut(&Entry<'_>),
 ) -> Result<(Files, Contents), Error> {
@@ -178,7 +178,7 @@ fn head_of(bytes: &[u8], number: u64, path: &Path) -> Result<Option<Head>, Error
 }
 
 /// The numbers of all files, in order.
-fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
+pub(in crate::disk) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(numbers),
