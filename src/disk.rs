@@ -29,4 +29,13 @@ pub(crate) use error::Error;
 pub(crate) use place::Place;
 pub(crate) use room::Limit;
 pub(crate) use stopped::{find_stores, read_store};
-pub(crate) use store::{Contents, Store};
+pub(crate) use store::{Contents, Store, old_stores};
+
+/// How an operator gets the records of stopped stores into a cluster.
+pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE', then 'import FILE'";
+
+/// Names these directories in a message.
+pub(crate) fn listed(dirs: &[std::path::PathBuf]) -> String {
+    let names = dirs.iter().map(|dir| dir.display().to_string());
+    names.collect::<Vec<_>>().join(", ")
+}

@@ -7,6 +7,8 @@
 //! ```
 //! At most one cut is ordered at a time, so few orders wait, and each part has one batch.
 
+mod stocks;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -15,23 +17,25 @@ use std::sync::{Arc, Mutex};
 use smol_str::SmolStr;
 use tokio::sync::oneshot;
 
-use crate::disk::{Batch, Entry, Error, Store};
+use crate::disk::{Batch, Contents, Error, RESCUE, Store, listed, old_stores, read_store};
 use crate::log::{info, warn};
 use crate::protocol::PARTS;
 use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
-use crate::protocol::engine::{CutEnd, Stock};
-use crate::protocol::types::{KeyRef, NodeName};
+use crate::protocol::engine::CutEnd;
+use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
 use super::cutting::{Job, Outcome};
 use super::inbox::Inbox;
 use super::journal::TARGET;
 use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
-use super::part::{PartHandle, part_of};
+use super::part::PartHandle;
+use stocks::Stocks;
 
 /// What the thread is to do.
 pub(crate) enum Order {
     Read,
+    /// Replaces the store by one that has only this note: see [`Store::replace`]. This is tried before each cut, until it succeeds.
     Clear {
         note: Box<Note>,
         sets_aside: bool,
@@ -145,7 +149,7 @@ struct Thread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_cut: Option<Box<Cut>>,
-    /// The note of an [`Order::Clear`] that has not succeeded yet, and whether the records are still to be set aside.
+    /// The note of an [`Order::Clear`] that has not succeeded yet, and whether the records are to be set aside.
     to_clear: Option<(Box<Note>, bool)>,
     /// Batches that the disk has not taken. If later ones overtook them, old versions would win.
     unwritten: VecDeque<Batch>,
@@ -199,33 +203,45 @@ impl Thread {
         // The stocks do not have these records, so no part would ever remove them.
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
-        let mut stocks = vec![Stock::default(); PARTS];
-        let take = |entry: &Entry<'_>| match *entry {
-            Entry::Record {
-                kind,
-                name,
-                gen_,
-                ver,
-                data,
-            } => {
-                if let Some(key) = KeyRef::read(kind, name) {
-                    stocks[part_of(key)].put(&key.to_key(), gen_, ver, data);
-                }
-            }
-            Entry::Removal { kind, name } => {
-                if let Some(key) = KeyRef::read(kind, name) {
-                    stocks[part_of(key)].remove(&key.to_key());
-                }
-            }
-            Entry::Note(_) => {}
-        };
-        match self.clear().and_then(|()| self.store.read(take)) {
-            Ok(contents) => Some(Box::new(Loaded::new(contents, stocks, vec![Stock::default(); PARTS]))),
+        if self.clear().is_err() {
+            self.store.note_refusal(true);
+        }
+        match self.read() {
+            Ok(loaded) => Some(Box::new(loaded)),
             Err(error) => {
                 warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
                 None
             }
         }
+    }
+
+    /// Reads the store and the previous ones. A replacement that the disk has refused counts as done.
+    fn read(&mut self) -> Result<Loaded, Error> {
+        let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
+        let mut contents = Contents::default();
+        let dirs = match &self.to_clear {
+            Some((note, sets_aside)) => {
+                contents.found.note.clone_from(note);
+                contents.found.has_refused = true;
+                match sets_aside {
+                    true => Vec::new(),
+                    false => self.store.previous(true)?,
+                }
+            }
+            None => {
+                contents = self.store.read(|entry| stocks.take(entry))?;
+                self.store.previous(false)?
+            }
+        };
+        for dir in dirs {
+            // A removal speaks only of its own store.
+            let mut own = Stocks::new();
+            let old = read_store(&dir, |entry| own.take(entry))?;
+            if contents.add_previous(&old) {
+                previous.merge(own);
+            }
+        }
+        Ok(Loaded::new(contents, stocks.0, previous.0))
     }
 
     /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
@@ -267,6 +283,10 @@ impl Thread {
         {
             self.store.end_rewrite()?;
             self.rewrite = None;
+        }
+        if written.note.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
+            // The cut is durable in any case, and the next one tries this again.
+            let _ = self.store.delete_previous();
         }
         Ok(Some(written))
     }
@@ -316,12 +336,17 @@ impl Thread {
         if !self.gauges.is_off.load(Relaxed) {
             self.store.sync()?;
         }
+        self.on_durable(note);
+        Ok(())
+    }
+
+    /// Makes this the last note in the store.
+    fn on_durable(&mut self, note: &Note) {
         if note.types != self.note.types {
             lock(&self.gauges.types).clone_from(&note.types);
         }
         self.note.clone_from(note);
         self.has_records = false;
-        Ok(())
     }
 
     /// Carries out an [`Order::Clear`], if one is left.
@@ -329,14 +354,15 @@ impl Thread {
         let Some((note, sets_aside)) = self.to_clear.clone() else {
             return Ok(());
         };
-        if let Some(aside) = self.store.clear(sets_aside)? {
-            let aside = aside.display();
-            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}; you need them only if servers are missing");
+        self.play_faults()?;
+        let aside = self.store.replace(&note, sets_aside)?;
+        if !aside.is_empty() {
+            let aside = listed(&aside);
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, stop this node and run {RESCUE}");
         }
-        self.to_clear = Some((note.clone(), false));
         self.unwritten.clear();
         (self.rewrite, self.lacks_records) = (None, false);
-        self.write_note(&note)?;
+        self.on_durable(&note);
         self.to_clear = None;
         Ok(())
     }
@@ -345,19 +371,11 @@ impl Thread {
     fn tell<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
         let trouble = result.as_ref().err().map(Error::to_string);
-        // A rewrite needs room before it makes any. A node that joins anew begins with an empty folder.
-        let remedy = match result {
-            Err(Error::AtLimit(_)) => {
-                "restart this node, with a higher limit if its servers take more than half of this one"
-            }
-            Err(Error::Replaced(_)) => {
-                "move that folder away, and this node writes its own again; to restore a backup, stop all nodes first"
-            }
-            _ => "the disk catches up when it can",
-        };
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
         match (before, trouble) {
             (None, Some(trouble)) => {
+                let remedy = result.as_ref().err().map(|error| self.remedy(error));
+                let remedy = remedy.unwrap_or_default();
                 warn!(target: TARGET, node = %self.node, "the disk of this node takes nothing: {trouble}; answers go on; {remedy}")
             }
             (Some(_), None) => {
@@ -366,6 +384,21 @@ impl Thread {
             (None, None) | (Some(_), Some(_)) => {}
         }
         result.ok()
+    }
+
+    /// What an operator can do about a disk that takes nothing.
+    fn remedy(&self, error: &Error) -> String {
+        let old = old_stores(self.store.place().dir());
+        match error {
+            // A rewrite needs room before it makes any. A node that joins anew begins with an empty store.
+            Error::AtLimit(_) => "restart this node, with a higher limit if its servers take more than half of this one".into(),
+            Error::Replaced(_) => "move that folder away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
+            _ if error.is_full() && !old.is_empty() => format!(
+                "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
+                listed(&old)
+            ),
+            _ => "the disk catches up when it can".into(),
+        }
     }
 
     fn end(&mut self, last: Last) -> bool {
@@ -401,9 +434,10 @@ impl Thread {
     }
 
     fn set_aside(&mut self) -> Result<(), Error> {
-        if let Some(aside) = self.store.clear(self.note.changes > 0)? {
-            let aside = aside.display();
-            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view tells of no loss");
+        let aside = self.store.set_aside()?;
+        if !aside.is_empty() {
+            let aside = listed(&aside);
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view tells of no loss; if actors are missing, run {RESCUE}");
         }
         Ok(())
     }

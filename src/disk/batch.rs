@@ -56,6 +56,11 @@ impl Batch {
         self.bytes.is_empty()
     }
 
+    /// Whether [`of_note`](Self::of_note) has made it.
+    pub(super) fn is_note(&self) -> bool {
+        self.bytes.first() == Some(&NOTE)
+    }
+
     /// Removes all entries, and keeps the memory for later ones, unless a large record has made it large.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();

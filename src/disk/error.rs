@@ -36,6 +36,17 @@ pub(crate) enum Error {
     Crowded(u64),
 }
 
+impl Error {
+    /// Whether the disk has no room, or the user's quota has none.
+    pub(crate) fn is_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        match self {
+            Self::Io { source, .. } => matches!(source.kind(), StorageFull | QuotaExceeded),
+            _ => matches!(self, Self::Crowded(_)),
+        }
+    }
+}
+
 /// Adds to an error what was being done, and where.
 pub(super) fn at(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Io {

@@ -3,6 +3,7 @@
 //! ```text
 //!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last
 //!   NAME.disk/records/     the store
+//!   NAME.disk/previous-1/  the store before it, until all copies are durable again
 //!   NAME.disk/aside-1/     records that the cluster has gone on without
 //! ```
 //! NAME is without the host, since a container gets a new one at each start. Several nodes of one name may share a data directory, and
@@ -29,9 +30,6 @@ const LOCK: &str = "lock";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
-
-/// How many sets of records are kept aside. The oldest one is deleted for a further one.
-const ASIDE_MAX: usize = 3;
 
 /// A process that has just ended may hold its lock for a moment longer, in a child that it was starting.
 const LOCK_TRIES: u32 = 20;
@@ -116,42 +114,6 @@ impl Place {
     /// Creates the directory of the store, unless it is there.
     pub(super) fn create_records(&self) -> Result<(), Error> {
         create(&self.records())
-    }
-
-    /// Moves the store out of the way, and returns where it is now.
-    pub(crate) fn set_aside(&self) -> Result<PathBuf, Error> {
-        let names = fs::read_dir(&self.dir).map_err(at("read", &self.dir))?;
-        let number = |entry: fs::DirEntry| {
-            let name = entry.file_name();
-            name.to_str()?.strip_prefix("aside-")?.parse::<u32>().ok()
-        };
-        let mut numbers: Vec<u32> = names.flatten().filter_map(number).collect();
-        numbers.sort_unstable();
-        let aside = |number: u64| self.dir.join(format!("aside-{number}"));
-        let next = aside(numbers.last().map_or(1, |last| u64::from(*last) + 1));
-        self.move_records(&next)?;
-        for old in numbers.iter().rev().skip(ASIDE_MAX - 1) {
-            remove(&aside((*old).into()))?;
-        }
-        Ok(next)
-    }
-
-    /// Deletes the store. A power cut leaves all of it, or nothing.
-    pub(super) fn delete_records(&self) -> Result<(), Error> {
-        let trash = self.dir.join("trash");
-        remove(&trash)?;
-        self.move_records(&trash)?;
-        remove(&trash)
-    }
-
-    fn move_records(&self, to: &Path) -> Result<(), Error> {
-        let records = self.records();
-        match fs::rename(&records, to) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            moved => moved
-                .and_then(|()| sync_dir(&self.dir))
-                .map_err(at("move", &records)),
-        }
     }
 
     fn lock(dir: &Path, node: &NodeName, tries: u32) -> Result<Self, Error> {
@@ -268,18 +230,11 @@ fn last_written(dir: &Path) -> Option<SystemTime> {
 }
 
 /// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.
-fn create(dir: &Path) -> Result<(), Error> {
+pub(super) fn create(dir: &Path) -> Result<(), Error> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created
             .and_then(|()| dir.parent().map_or(Ok(()), sync_dir))
             .map_err(at("create", dir)),
-    }
-}
-
-fn remove(dir: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(at("delete", dir)),
     }
 }

@@ -1,6 +1,7 @@
 //! The store appends batches to its newest file. It begins a new file in each process, so that no torn end is in the middle of one.
 
 pub(super) mod read;
+mod replace;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -15,6 +16,7 @@ use crate::clock;
 use read::Files;
 
 pub(crate) use read::Contents;
+pub(crate) use replace::old_stores;
 
 /// A file with so many bytes gets no more.
 const FILE_FULL: u64 = 64 << 20;
@@ -36,12 +38,16 @@ pub(crate) struct Store {
     has_lost: bool,
     /// What [`note_refusal`](Self::note_refusal) has brought to the disk.
     has_refused: bool,
+    /// False only if the files are known to have no record, so that they may be deleted.
+    has_records: bool,
+    /// Spares each checkpoint a look for previous stores.
+    may_have_previous: bool,
     /// For tests: what was written and not synced. It ends with the store, as in a power cut.
     unsynced: Option<Vec<u8>>,
 }
 
 impl Store {
-    /// A store that has not looked at its files yet. [`open`](Self::open) or [`clear`](Self::clear) must follow.
+    /// A store that has not looked at its files yet. [`open`](Self::open) must follow.
     pub(crate) fn new(place: Place, limit: Limit) -> Self {
         Self {
             dir: place.records(),
@@ -53,6 +59,8 @@ impl Store {
             rewritten: 0,
             has_lost: false,
             has_refused: false,
+            has_records: true,
+            may_have_previous: true,
             unsynced: None,
         }
     }
@@ -67,13 +75,20 @@ impl Store {
     /// # Errors
     /// The files stay as they are.
     pub(crate) fn open(&mut self) -> Result<Contents, Error> {
+        self.recover()?;
         self.place.create_records()?;
-        let (files, contents) = read::all(&self.dir, |_| {})?;
+        let (files, mut contents) = read::all(&self.dir, |_| {})?;
+        for previous in self.previous(false)? {
+            contents.add_previous(&read::all(&previous, |_| {})?.1);
+        }
         // A folder that cannot be written is a mistake to correct now. One that is full may get room.
         let probe = self.dir.join("probe");
-        match private_file().open(&probe) {
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
-            opened => drop(opened.map_err(at("write to", &self.dir))?),
+        match private_file()
+            .open(&probe)
+            .map_err(at("write to", &self.dir))
+        {
+            Err(error) if error.is_full() => {}
+            opened => drop(opened?),
         }
         for path in files.left_over.iter().chain([&probe]) {
             delete(path)?;
@@ -85,6 +100,7 @@ impl Store {
             synced.map_err(at("sync", &path))?;
         }
         (self.files, self.has_refused) = (files, contents.found.has_refused);
+        self.has_records = contents.found.has_records || contents.found.is_damaged;
         // Nobody knows how many old versions there are. We take half of the bytes for them.
         self.rewritten = self.bytes() / 2;
         Ok(contents)
@@ -99,19 +115,6 @@ impl Store {
         Ok(read::all(&self.dir, take)?.1)
     }
 
-    /// Removes all records. If it `sets_aside` the files instead of deleting them, it returns where they are.
-    pub(crate) fn clear(&mut self, sets_aside: bool) -> Result<Option<PathBuf>, Error> {
-        self.open = None;
-        self.unsynced.iter_mut().for_each(Vec::clear);
-        let aside = match sets_aside && self.dir.exists() {
-            true => Some(self.place.set_aside()?),
-            false => self.place.delete_records().map(|()| None)?,
-        };
-        (self.files, self.has_refused) = (Files::none(), false);
-        (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
-        Ok(aside)
-    }
-
     /// Looks whether the files are as this store has left them: the system goes on writing to one that somebody has removed or
     /// overwritten. If they are not, it sets the rest aside, and the store [has lost](Self::has_lost) all. Returns whether that was so.
     pub(crate) fn look_at_files(&mut self) -> Result<bool, Error> {
@@ -119,9 +122,7 @@ impl Store {
         if self.has_its_files()? {
             return Ok(false);
         }
-        // An empty directory must not push out records that were set aside before.
-        let has_rest = fs::read_dir(&self.dir).is_ok_and(|mut names| names.next().is_some());
-        self.clear(has_rest)?;
+        self.set_rest_aside()?;
         self.lose();
         Ok(true)
     }
@@ -136,6 +137,7 @@ impl Store {
         }
         let more = (HEAD_LEN + FRAME_LEN + batch.bytes().len()) as u64;
         self.limit.check(self.place.dir(), self.bytes(), more)?;
+        self.has_records |= !batch.is_note();
         self.append(batch.bytes())
     }
 
@@ -249,11 +251,7 @@ impl Store {
             unreachable!("a file was begun");
         };
         let len = self.files.last_len();
-        let stamp = Stamp {
-            time_ms: clock::now_ms(),
-            on_disk: self.files.on_disk,
-        };
-        let head = file::frame(number, len, stamp, entries);
+        let head = file::frame(number, len, stamp(self.files.on_disk), entries);
         let to: &mut dyn Write = match &mut self.unsynced {
             Some(unsynced) => unsynced,
             None => file,
@@ -274,23 +272,8 @@ impl Store {
         self.sync()?;
         self.place.create_records()?;
         let (number, before) = (self.files.next(), self.files.on_disk);
-        let path = read::path(&self.dir, number);
-        let create = || -> io::Result<File> {
-            let mut file = private_file().append(true).open(&path)?;
-            // An earlier try may have left a part of the head.
-            file.set_len(0)?;
-            file.write_all(&Head { first, before }.to_bytes(number))?;
-            file.sync_all()?;
-            sync_dir(&self.dir)?;
-            Ok(file)
-        };
-        self.open = Some(create().map_err(|error| {
-            // A reader ignores a last file without a head, so it does no harm if this fails.
-            let _ = fs::remove_file(&path);
-            at("create", &path)(error)
-        })?);
-        self.files.lens.push(HEAD_LEN as u64);
-        self.files.on_disk = HEAD_LEN as u64;
+        self.open = Some(create_file(&self.dir, number, Head { first, before })?);
+        self.files.push(HEAD_LEN as u64);
         Ok(())
     }
 
@@ -302,6 +285,31 @@ impl Store {
     fn lose(&mut self) {
         (self.open, self.rewrite, self.has_lost) = (None, None, true);
     }
+}
+
+/// Creates a file with a durable head.
+fn create_file(dir: &Path, number: u64, head: Head) -> Result<File, Error> {
+    let path = read::path(dir, number);
+    let create = || -> io::Result<File> {
+        let mut file = private_file().append(true).open(&path)?;
+        // An earlier try may have left a part of the head.
+        file.set_len(0)?;
+        file.write_all(&head.to_bytes(number))?;
+        file.sync_all()?;
+        sync_dir(dir)?;
+        Ok(file)
+    };
+    create().map_err(|error| {
+        // A reader ignores a last file without a head, so it does no harm if this fails.
+        let _ = fs::remove_file(&path);
+        at("create", &path)(error)
+    })
+}
+
+/// The stamp of a frame that is written now, into a file with so many durable bytes.
+fn stamp(on_disk: u64) -> Stamp {
+    let time_ms = clock::now_ms();
+    Stamp { time_ms, on_disk }
 }
 
 fn delete(path: &Path) -> Result<(), Error> {

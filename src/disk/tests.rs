@@ -2,6 +2,7 @@
 
 mod damage;
 mod folders;
+mod replacement;
 mod stopped;
 
 use std::collections::BTreeMap;
@@ -57,6 +58,10 @@ impl Data {
         let error = self.try_open().expect_err("the store is refused");
         assert_eq!(tree(&self.dir()), before, "{error}");
         error
+    }
+
+    fn disk(&self) -> PathBuf {
+        self.0.path().join("a.disk")
     }
 
     fn dir(&self) -> PathBuf {
@@ -256,7 +261,7 @@ fn a_changed_byte_is_refused_and_its_file_is_named() -> Result<(), Error> {
 
     // A member goes on without these records, and keeps them for an operator.
     let mut store = data.store(Limit::DEFAULT);
-    let aside = store.clear(true)?.expect("a place");
+    let aside = store.set_aside()?.remove(0);
     assert_eq!(Vec::from_iter(tree(&aside).into_values()), [bytes]);
     write(&mut store, &[("b", "1")]);
     drop(store);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::actors::journal::TARGET;
-use crate::disk::{Contents, Error, Limit, Place, Store};
+use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed};
 use crate::error::StartError;
 use crate::log::warn;
 use crate::protocol::disks::Folder;
@@ -68,13 +68,7 @@ impl Disk {
             (Err(error @ Error::Damaged(_)), Purpose::Member | Purpose::Anew) => {
                 set_aside(&mut store, node, &error.to_string())?
             }
-            (Ok(contents), Purpose::Anew) if contents.found.has_records => {
-                set_aside(&mut store, node, "this node begins anew")?
-            }
-            (Ok(_), Purpose::Anew) => store
-                .clear(false)
-                .map(|_| Contents::default())
-                .map_err(refused)?,
+            (Ok(_), Purpose::Anew) => set_aside(&mut store, node, "this node begins anew")?,
             (contents, _) => contents.map_err(refused)?,
         };
         if purpose == Purpose::Solo && contents.found.note.members().count() > 1 {
@@ -89,9 +83,10 @@ impl Disk {
 }
 
 fn set_aside(store: &mut Store, node: &NodeName, why: &str) -> Result<Contents, StartError> {
-    if let Some(aside) = store.clear(true).map_err(refused)? {
-        let aside = aside.display();
-        warn!(target: TARGET, %node, "{why}: the records are set aside in {aside}, and this node starts with an empty folder");
+    let aside = store.set_aside().map_err(refused)?;
+    if !aside.is_empty() {
+        let aside = listed(&aside);
+        warn!(target: TARGET, %node, "{why}: the records are set aside in {aside}, and this node starts with an empty store; to get them back, stop it and run {RESCUE}");
     }
     Ok(Contents::default())
 }

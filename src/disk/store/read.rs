@@ -10,6 +10,7 @@ use crate::disk::error::{Error, at};
 use crate::disk::file::{self, HEAD_LEN, Head, NoHead};
 use crate::protocol::disks::Found;
 use crate::protocol::growing;
+use crate::protocol::types::Epoch;
 
 const SUFFIX: &str = ".records";
 
@@ -24,6 +25,25 @@ pub(crate) struct Contents {
     pub(crate) written_ms: Option<u64>,
     /// Whether the store was closed after its last batch, so that no change is missing.
     pub(crate) was_closed: bool,
+}
+
+impl Contents {
+    /// Adds what a previous store has. Returns whether its records count: those of another cluster do not.
+    pub(crate) fn add_previous(&mut self, previous: &Self) -> bool {
+        let (found, old) = (&mut self.found, &previous.found);
+        // Damage may have taken all notes of a store.
+        let marks = found.note.mark().zip(old.note.mark());
+        if !old.has_records || marks.is_some_and(|(new, old)| new.cluster != old.cluster) {
+            return false;
+        }
+        let purged = match old.is_damaged {
+            true => Epoch(0),
+            false => old.note.purged,
+        };
+        found.previous = Some(found.previous.map_or(purged, |least| least.min(purged)));
+        found.generation = found.generation.max(old.generation);
+        true
+    }
 }
 
 /// The files that count.
@@ -59,6 +79,12 @@ impl Files {
 
     pub(super) fn last_len(&self) -> u64 {
         self.lens.last().copied().unwrap_or_default()
+    }
+
+    /// Adds the next file, which has so many durable bytes.
+    pub(super) fn push(&mut self, len: u64) {
+        self.lens.push(len);
+        self.on_disk = len;
     }
 
     /// Notes that the last file has got so many bytes.

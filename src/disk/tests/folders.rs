@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
-use super::{Data, bytes_of, read, records, replace, run, tree, write};
+use super::{Data, bytes_of, replace, run, tree};
 use crate::disk::{Error, Limit, Place, Store};
 use crate::protocol::types::NodeName;
 
@@ -123,42 +123,6 @@ fn only_its_user_can_read_a_folder() {
         let mode = fs::metadata(&path).expect("a file").permissions().mode();
         assert_eq!(mode & 0o077, 0, "{}", path.display());
     }
-}
-
-#[test]
-fn a_folder_keeps_the_last_three_sets_of_records_aside() -> Result<(), Error> {
-    let data = Data::new();
-    let (mut store, ..) = data.open();
-    let mut sets = Vec::new();
-    // More than nine, since the numbers must not be compared as text.
-    for number in 1..=11 {
-        write(&mut store, &[("set", &number.to_string())]);
-        sets.push(store.clear(true)?.expect("a place"));
-    }
-    assert_eq!(store.clear(true)?, None, "no records push out old ones");
-    let kept = sets.iter().filter(|set| set.exists());
-    assert!(kept.eq(&sets[8..]));
-
-    // An operator can put a set back.
-    fs::rename(&sets[9], data.dir()).expect("the set moves");
-    store.open()?;
-    assert_eq!(read(&mut store)?.1, records(&[("set", "10")]));
-    Ok(())
-}
-
-#[test]
-fn a_store_that_is_emptied_leaves_no_records_and_keeps_its_folder() -> Result<(), Error> {
-    let data = Data::new();
-    let (mut store, ..) = data.open();
-    let (id, before) = (store.place().id(), tree(data.0.path()));
-    write(&mut store, &[("a", "1")]);
-    assert_eq!(store.clear(false)?, None);
-    assert_eq!((store.bytes(), tree(data.0.path())), (0, before));
-    write(&mut store, &[("b", "1")]);
-    drop(store);
-    let (store, _, all) = data.open();
-    assert_eq!((store.place().id(), all), (id, records(&[("b", "1")])));
-    Ok(())
 }
 
 #[test]

@@ -1,0 +1,182 @@
+//! Replaces a store, and keeps the old ones. The old records move only when the new store is durable.
+//!
+//! ```text
+//!   1. write and fsync records.new    2. records ──▶ previous-N or aside-N    3. records.new ──▶ records
+//! ```
+//! After a crash, `records` tells how far that got. If it is there, step 2 has not happened, and `records.new` is deleted. If it is
+//! missing, step 3 is made up for.
+//!
+//! A *previous* store counts at a cold start, until a note supersedes it. A store that is *set aside* is only for an operator, and no
+//! node deletes it. Neither counts against the limit, so that a restart cures a store at its limit.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use super::read::{self, Files};
+use super::{Store, create_file, stamp};
+use crate::disk::batch::Batch;
+use crate::disk::error::{Error, at};
+use crate::disk::file::{self, FRAME_LEN, HEAD_LEN, Head};
+use crate::disk::place::{create, sync_dir};
+use crate::protocol::disks::Note;
+
+const NEW: &str = "records.new";
+const TRASH: &str = "trash";
+
+/// The names of old stores begin so, and end with a number.
+const PREVIOUS: &str = "previous-";
+const ASIDE: &str = "aside-";
+
+impl Store {
+    /// Puts a store that has only this note in the place of this one. Returns the stores that it has set aside.
+    ///
+    /// The old records become a previous store. If it `sets_aside`, they and all previous stores are set aside instead.
+    ///
+    /// # Errors
+    /// No record was deleted. If the new store could not be written, the old one is as it was.
+    pub(crate) fn replace(&mut self, note: &Note, sets_aside: bool) -> Result<Vec<PathBuf>, Error> {
+        self.place.keep()?;
+        let new = self.place.dir().join(NEW);
+        let (file, len) = self.write_new(&new, note).inspect_err(|_| {
+            // The next try removes it, too. Until then it would take room.
+            let _ = remove(&new);
+        })?;
+        let aside = match sets_aside {
+            true => self.set_aside()?,
+            false => self.retire(PREVIOUS).map(|_| Vec::new())?,
+        };
+        rename(&new, &self.dir)?;
+        self.files.push(len);
+        self.open = Some(file);
+        Ok(aside)
+    }
+
+    /// Sets the records and all previous stores aside, and returns where they are. The store is empty then.
+    pub(crate) fn set_aside(&mut self) -> Result<Vec<PathBuf>, Error> {
+        // These go first: after a crash, a previous store beside a new one would be deleted in the end.
+        let mut aside = Vec::new();
+        for previous in self.previous(false)? {
+            aside.push(move_to_next(self.place.dir(), &previous, ASIDE)?);
+        }
+        aside.extend(self.retire(ASIDE)?);
+        Ok(aside)
+    }
+
+    /// The previous stores, oldest first. With `is_replaced`, they are as they will be after a [`replace`](Self::replace).
+    pub(crate) fn previous(&self, is_replaced: bool) -> Result<Vec<PathBuf>, Error> {
+        let previous = numbered(self.place.dir(), PREVIOUS)?.into_iter();
+        let current = is_replaced.then(|| self.dir.clone());
+        Ok(previous.map(|(_, dir)| dir).chain(current).collect())
+    }
+
+    /// Deletes the previous stores. The caller has made a note durable that supersedes them.
+    pub(crate) fn delete_previous(&mut self) -> Result<(), Error> {
+        if self.may_have_previous {
+            for previous in self.previous(false)? {
+                delete_store(self.place.dir(), &previous)?;
+            }
+            self.may_have_previous = false;
+        }
+        Ok(())
+    }
+
+    /// Sets aside what somebody has left of the files. The previous stores stay.
+    pub(super) fn set_rest_aside(&mut self) -> Result<(), Error> {
+        self.has_records = !read::numbers(&self.dir).is_ok_and(|files| files.is_empty());
+        self.retire(ASIDE).map(drop)
+    }
+
+    /// Finishes or rolls back a replacement or a deletion that a crash has interrupted.
+    pub(super) fn recover(&self) -> Result<(), Error> {
+        let new = self.place.dir().join(NEW);
+        if new.exists() && !self.dir.exists() {
+            rename(&new, &self.dir)?;
+        }
+        remove(&new)?;
+        remove(&self.place.dir().join(TRASH))
+    }
+
+    /// Writes a durable store into `dir`. Returns its only file, and the length of that.
+    fn write_new(&self, dir: &Path, note: &Note) -> Result<(File, u64), Error> {
+        let batch = Batch::of_note(note);
+        let len = (HEAD_LEN + FRAME_LEN + batch.bytes().len()) as u64;
+        remove(dir)?;
+        self.limit.check(self.place.dir(), 0, len)?;
+        create(dir)?;
+        let (number, start) = (1, HEAD_LEN as u64);
+        let head = Head {
+            first: number,
+            before: 0,
+        };
+        let mut file = create_file(dir, number, head)?;
+        let frame = file::frame(number, start, stamp(start), batch.bytes());
+        let written = file.write_all(&[&frame, batch.bytes()].concat());
+        let synced = written.and_then(|()| file.sync_data());
+        synced.map_err(at("write", &read::path(dir, number)))?;
+        Ok((file, len))
+    }
+
+    /// Moves the files to the next directory with that prefix, and returns it. Files without any record are deleted instead.
+    fn retire(&mut self, prefix: &str) -> Result<Option<PathBuf>, Error> {
+        let disk = self.place.dir();
+        self.may_have_previous = true;
+        let moved = match (self.dir.exists(), self.has_records) {
+            (false, _) => None,
+            (true, false) => delete_store(disk, &self.dir).map(|()| None)?,
+            (true, true) => Some(move_to_next(disk, &self.dir, prefix)?),
+        };
+        self.unsynced.iter_mut().for_each(Vec::clear);
+        (self.files, self.open, self.has_records) = (Files::none(), None, false);
+        (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
+        self.has_refused = false;
+        Ok(moved)
+    }
+}
+
+/// The previous and the set-aside stores in the `NAME.disk` at `disk`, as far as it can be read.
+pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
+    let old = [ASIDE, PREVIOUS].map(|prefix| numbered(disk, prefix).unwrap_or_default());
+    old.into_iter().flatten().map(|(_, dir)| dir).collect()
+}
+
+/// The directories in `disk` with that prefix, in the order of their numbers.
+fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
+    let mut dirs = Vec::new();
+    for entry in fs::read_dir(disk).map_err(at("read", disk))? {
+        let entry = entry.map_err(at("read", disk))?;
+        let name = entry.file_name();
+        let digits = name.to_str().and_then(|name| name.strip_prefix(prefix));
+        let number = digits.and_then(|digits| digits.parse().ok());
+        dirs.extend(number.map(|number| (number, entry.path())));
+    }
+    dirs.sort_unstable();
+    Ok(dirs)
+}
+
+fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Error> {
+    let last = numbered(disk, prefix)?.pop();
+    let number = last.map_or(1, |(last, _)| u64::from(last) + 1);
+    let next = disk.join(format!("{prefix}{number}"));
+    rename(store, &next).map(|()| next)
+}
+
+/// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
+fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
+    let trash = disk.join(TRASH);
+    remove(&trash)?;
+    rename(store, &trash)?;
+    remove(&trash)
+}
+
+fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    let moved = fs::rename(from, to).and_then(|()| to.parent().map_or(Ok(()), sync_dir));
+    moved.map_err(at("move", from))
+}
+
+fn remove(dir: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(at("delete", dir)),
+    }
+}
