@@ -9,15 +9,18 @@
 //! of their time on an order of the keys that nobody needs here: the best of them took twenty times the processor time.
 //!
 //! - After a power cut, everything up to the last [`sync`](Store::sync) is there, and perhaps the next batches.
-//! - A batch is there whole or not at all.
+//! - A batch is there whole or not at all, unless the disk damages it.
 //! - A reader finds bytes that have changed on the disk, and tells them apart from the end that a power cut takes.
+//! - Damage costs only the entries that it touches.
 //!
 //! `protocol/disks.rs` decides what is written when. This module knows no rule of the cluster.
 
 mod batch;
 mod error;
 mod file;
+mod newest;
 mod place;
+mod refusal;
 mod room;
 mod stopped;
 mod store;
@@ -27,9 +30,10 @@ mod tests;
 pub(crate) use batch::{Batch, Entry};
 pub(crate) use error::Error;
 pub(crate) use place::Place;
+pub(crate) use refusal::Refusal;
 pub(crate) use room::Limit;
 pub(crate) use stopped::{find_stores, read_store};
-pub(crate) use store::{Contents, Store, old_stores};
+pub(crate) use store::{Contents, Damage, Store, old_stores};
 
 /// How an operator gets the records of stopped stores into a cluster.
 pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE', then 'import FILE'";

@@ -7,7 +7,7 @@
 //! ```
 //! At most one cut is ordered at a time, so few orders wait, and each part has one batch.
 
-mod stocks;
+mod load;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use smol_str::SmolStr;
 use tokio::sync::oneshot;
 
-use crate::disk::{Batch, Contents, Error, RESCUE, Store, listed, old_stores, read_store};
+use crate::disk::{Batch, Damage, Error, RESCUE, Refusal, Store, listed, old_stores};
 use crate::log::{info, warn};
 use crate::protocol::PARTS;
 use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
@@ -28,9 +28,10 @@ use crate::sync::lock;
 use super::cutting::{Job, Outcome};
 use super::inbox::Inbox;
 use super::journal::TARGET;
-use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
+use super::messages::{ToDisks, ToMembers, ToPart};
 use super::part::PartHandle;
-use stocks::Stocks;
+
+pub(crate) use load::log_damage;
 
 /// What the thread is to do.
 pub(crate) enum Order {
@@ -63,6 +64,7 @@ pub(crate) enum Last {
 pub(crate) struct Writer {
     orders: Sender<Order>,
     gauges: Arc<Gauges>,
+    refusal: Arc<Refusal>,
 }
 
 /// What the thread shows to others.
@@ -91,8 +93,10 @@ impl Writer {
             types: note.types.clone().into(),
             ..Gauges::default()
         });
+        let refusal = store.refusal();
         let thread = Thread {
             node,
+            logged: store.damage().to_vec(),
             store,
             note,
             parts,
@@ -108,16 +112,27 @@ impl Writer {
         };
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
         named.spawn(move || thread.run(&received))?;
-        Ok(Self { orders, gauges })
+        Ok(Self {
+            orders,
+            gauges,
+            refusal,
+        })
     }
 
     /// Passes an order on. It is dropped if the thread has ended.
     pub(crate) fn order(&self, order: Order) {
+        if matches!(order, Order::Cut(_)) {
+            self.refusal.expect_checkpoint();
+        }
         let _ = self.orders.send(order);
     }
 
-    /// Marks the store as one that lacks changes, since its cut is late.
-    pub(crate) fn mark_stalled(&self) {}
+    /// Marks the store as one that lacks changes, since its cut is late. The next complete cut takes that back. This never blocks.
+    pub(crate) fn mark_stalled(&self) {
+        if !self.gauges.is_off.load(Relaxed) {
+            self.refusal.mark_stalled();
+        }
+    }
 
     /// How many bytes the records take.
     pub(crate) fn bytes(&self) -> u64 {
@@ -159,6 +174,8 @@ struct Thread {
     rewrite: Option<Rewrite>,
     /// Whether the next cut must write everything.
     lacks_records: bool,
+    /// The damage that the log has named.
+    logged: Vec<Damage>,
 }
 
 impl Thread {
@@ -196,52 +213,6 @@ impl Thread {
             };
             self.members.push(ToMembers::Disk(answer));
         }
-    }
-
-    /// Reads all records into a stock for each part.
-    fn load(&mut self) -> Option<Box<Loaded>> {
-        // The stocks do not have these records, so no part would ever remove them.
-        self.lacks_records |= !self.unwritten.is_empty();
-        self.unwritten.clear();
-        if self.clear().is_err() {
-            self.store.note_refusal(true);
-        }
-        match self.read() {
-            Ok(loaded) => Some(Box::new(loaded)),
-            Err(error) => {
-                warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
-                None
-            }
-        }
-    }
-
-    /// Reads the store and the previous ones. A replacement that the disk has refused counts as done.
-    fn read(&mut self) -> Result<Loaded, Error> {
-        let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
-        let mut contents = Contents::default();
-        let dirs = match &self.to_clear {
-            Some((note, sets_aside)) => {
-                contents.found.note.clone_from(note);
-                contents.found.has_refused = true;
-                match sets_aside {
-                    true => Vec::new(),
-                    false => self.store.previous(true)?,
-                }
-            }
-            None => {
-                contents = self.store.read(|entry| stocks.take(entry))?;
-                self.store.previous(false)?
-            }
-        };
-        for dir in dirs {
-            // A removal speaks only of its own store.
-            let mut own = Stocks::new();
-            let old = read_store(&dir, |entry| own.take(entry))?;
-            if contents.add_previous(&old) {
-                previous.merge(own);
-            }
-        }
-        Ok(Loaded::new(contents, stocks.0, previous.0))
     }
 
     /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
@@ -332,7 +303,7 @@ impl Thread {
     }
 
     fn write_note(&mut self, note: &Note) -> Result<(), Error> {
-        self.store.write(&Batch::of_note(note))?;
+        self.store.write(&mut Batch::of_note(note))?;
         if !self.gauges.is_off.load(Relaxed) {
             self.store.sync()?;
         }
@@ -427,7 +398,10 @@ impl Thread {
         for _ in 0..2 {
             cut.number += 1;
             if self.cut(&cut)?.is_some() {
-                return self.store.close();
+                self.store.close()?;
+                // A slow close may have counted as a stall.
+                self.store.note_refusal(false);
+                return Ok(());
             }
         }
         Ok(())

@@ -25,9 +25,6 @@ pub(crate) enum Error {
     /// A later release wrote the file. Nothing was changed.
     #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
     Later { path: PathBuf, format: u32 },
-    /// Bytes that had reached the disk have changed, or are missing.
-    #[error("{} is damaged, or a part of it is missing", .0.display())]
-    Damaged(PathBuf),
     /// The records have as many bytes as they may have.
     #[error("the records have reached their limit of {0} bytes (--disk-max)")]
     AtLimit(u64),

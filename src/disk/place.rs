@@ -19,6 +19,7 @@ use std::time::{Duration, SystemTime};
 
 use super::error::{Error, at};
 use super::file::later_format;
+use super::store::files;
 use crate::protocol::types::{FolderId, NodeName};
 
 const TITLE: &str = "statekeeper folder, format ";
@@ -83,6 +84,10 @@ impl Place {
 
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    pub(super) fn node(&self) -> &str {
+        &self.label.node
     }
 
     /// Makes the folder again, with its id, if somebody has removed it or the data directory.
@@ -168,16 +173,29 @@ impl Label {
     }
 
     fn write(&self, dir: &Path) -> Result<(), Error> {
-        let (path, new) = (dir.join(LABEL), dir.join("folder.new"));
         let text = format!("{TITLE}1\nid {:016x}\nnode {}\n", self.id.0, self.node);
-        let write = || {
-            let mut file = private_file().truncate(true).open(&new)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&new, &path)?;
-            sync_dir(dir)
-        };
-        write().map_err(at("write", &path))
+        write_whole(dir, LABEL, &text)
+    }
+}
+
+/// Writes a small file in `dir` durably. A crash leaves the old text or the new one.
+pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
+    let write = || {
+        let mut file = private_file().truncate(true).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, &path)?;
+        sync_dir(dir)
+    };
+    write().map_err(at("write", &path))
+}
+
+/// Deletes a file, if it is there.
+pub(super) fn delete(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted.map_err(at("delete", path)),
     }
 }
 
@@ -219,14 +237,23 @@ pub(super) fn private_file() -> OpenOptions {
 
 /// Brings the names in a directory to the disk.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    match File::open(dir)?.sync_all() {
+        // Some file systems have no fsync for directories, and say EINVAL. PostgreSQL ignores that, too.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
 }
 
 /// When the records in a folder were written last. None if it has none.
 fn last_written(dir: &Path) -> Option<SystemTime> {
-    let files = fs::read_dir(dir.join(RECORDS)).ok()?.flatten();
-    let times = files.filter_map(|file| file.metadata().ok()?.modified().ok());
+    let records = dir.join(RECORDS);
+    let numbers = files::numbers(&records).ok()?.into_iter();
+    let times = numbers.filter_map(|number| modified(&files::path(&records, number)));
     times.max()
+}
+
+fn modified(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).ok()?.modified().ok()
 }
 
 /// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::batch::Entry;
 use super::error::{Error, at};
 use super::place::is_locked;
-use super::store::{Contents, read};
+use super::store::{Contents, files, read};
 
 /// Every directory of records in `path`, in the order of their names.
 ///
@@ -27,7 +27,7 @@ pub(crate) fn find_stores(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(stores)
 }
 
-/// Passes all entries of the directory of records `dir` to `take`, oldest first.
+/// Passes all intact entries of the directory of records `dir` to `take`, oldest first. [`Contents::damage`] names what is not intact.
 ///
 /// # Errors
 /// A later release wrote a file, or the system refuses. `take` may have got some entries by then.
@@ -38,7 +38,7 @@ pub(crate) fn read_store(dir: &Path, take: impl FnMut(&Entry<'_>)) -> Result<Con
 /// Adds `dir` if it has files of records, or else such directories up to `depth` levels below it.
 fn collect(dir: &Path, depth: u8, stores: &mut Vec<PathBuf>) -> Result<(), Error> {
     let entries = fs::read_dir(dir).map_err(at("read", dir))?;
-    if !read::numbers(dir).map_err(at("read", dir))?.is_empty() {
+    if !files::numbers(dir)?.is_empty() {
         stores.push(dir.to_owned());
     } else if depth > 0 {
         for entry in entries {

@@ -2,7 +2,9 @@
 
 mod damage;
 mod folders;
+mod markers;
 mod replacement;
+mod salvage;
 mod stopped;
 
 use std::collections::BTreeMap;
@@ -74,9 +76,15 @@ impl Data {
 
     /// How many bytes the files have, as the system tells.
     fn bytes(&self) -> u64 {
-        let files = fs::read_dir(self.dir()).expect("a directory").flatten();
-        let len = |file: fs::DirEntry| file.metadata().expect("a length").len();
-        files.map(len).sum()
+        let len = |(_, bytes): (PathBuf, Vec<u8>)| bytes.len() as u64;
+        self.files().into_iter().map(len).sum()
+    }
+
+    /// The files of records, with their bytes.
+    fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
+        let is_of_records = |path: &Path| path.extension().is_some_and(|it| it == "records");
+        let all = tree(&self.dir()).into_iter();
+        all.filter(|(path, _)| is_of_records(path)).collect()
     }
 }
 
@@ -139,7 +147,7 @@ fn note(changes: u64) -> Note {
 
 #[track_caller]
 fn write(store: &mut Store, records: &[(&str, &str)]) {
-    store.write(&batch(records)).expect("the store writes");
+    store.write(&mut batch(records)).expect("the store writes");
 }
 
 /// Writes a file with these records, and closes the store.
@@ -161,7 +169,7 @@ fn a_closed_store_has_lost_nothing() -> Result<(), Error> {
     assert_eq!((contents, all), (Contents::default(), Records::new()));
     write(&mut store, &[("a", "1"), ("b", "1")]);
     write(&mut store, &[("a", "2")]);
-    store.write(&removal("b"))?;
+    store.write(&mut removal("b"))?;
     store.close()?;
     drop(store);
 
@@ -181,7 +189,7 @@ fn entries_come_back_as_they_were_written() -> Result<(), Error> {
     let mut batch = Batch::default();
     batch.put(kind, &name, Epoch(u64::MAX), u64::MAX - 1, b"");
     batch.remove(KIND, "ü");
-    store.write(&batch)?;
+    store.write(&mut batch)?;
     let record = Entry::Record {
         kind,
         name: name.as_bytes(),
@@ -203,13 +211,13 @@ fn entries_come_back_as_they_were_written() -> Result<(), Error> {
 fn a_reader_finds_the_last_note_and_the_latest_generation() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    store.write(&Batch::of_note(&note(1)))?;
+    store.write(&mut Batch::of_note(&note(1)))?;
     assert!(!read(&mut store)?.0.found.has_records);
-    store.write(&Batch::of_note(&note(2)))?;
+    store.write(&mut Batch::of_note(&note(2)))?;
     let mut batch = Batch::default();
     batch.put(KIND, "a", Epoch(9), 1, b"x");
     batch.put(KIND, "b", Epoch(4), 1, b"x");
-    store.write(&batch)?;
+    store.write(&mut batch)?;
     drop(store);
     let found = data.open().1.found;
     assert_eq!((found.note, found.generation), (note(2), Epoch(9)));
@@ -251,51 +259,6 @@ fn a_played_power_cut_takes_all_that_was_not_synced() -> Result<(), Error> {
 }
 
 #[test]
-fn a_changed_byte_is_refused_and_its_file_is_named() -> Result<(), Error> {
-    let data = Data::new();
-    run(&data, &[("a", "1")]);
-    let mut bytes = bytes_of(&data.file(1));
-    bytes[HEAD_LEN + FRAME_LEN] ^= 1;
-    replace(&data.file(1), &bytes);
-    assert!(matches!(data.refused(), Error::Damaged(path) if path == data.file(1)));
-
-    // A member goes on without these records, and keeps them for an operator.
-    let mut store = data.store(Limit::DEFAULT);
-    let aside = store.set_aside()?.remove(0);
-    assert_eq!(Vec::from_iter(tree(&aside).into_values()), [bytes]);
-    write(&mut store, &[("b", "1")]);
-    drop(store);
-    assert_eq!(data.open().2, records(&[("b", "1")]));
-    Ok(())
-}
-
-#[test]
-fn a_missing_file_is_damage() {
-    let data = Data::new();
-    for name in ["1", "2", "3"] {
-        run(&data, &[(name, "x")]);
-    }
-    for lost in [data.file(1), data.file(2)] {
-        let bytes = bytes_of(&lost);
-        fs::remove_file(&lost).expect("the file is removed");
-        assert!(matches!(data.refused(), Error::Damaged(path) if path == lost));
-        replace(&lost, bytes);
-    }
-    assert_eq!(data.open().2.len(), 3);
-}
-
-#[test]
-fn an_end_that_is_cut_off_after_the_next_file_has_begun_is_damage() {
-    let data = Data::new();
-    for name in ["1", "2"] {
-        write(&mut data.open().0, &[(name, "x")]);
-    }
-    let whole = bytes_of(&data.file(1));
-    replace(&data.file(1), &whole[..whole.len() - 1]);
-    assert!(matches!(data.refused(), Error::Damaged(path) if path == data.file(1)));
-}
-
-#[test]
 fn the_files_of_a_later_release_are_left_alone() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
@@ -322,7 +285,7 @@ fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
     let mut store = data.store(Limit::MIN);
     store.open()?;
     write(&mut store, &[("rare", "1"), ("gone", "1")]);
-    store.write(&removal("gone"))?;
+    store.write(&mut removal("gone"))?;
     let (long, mut rewrites) = ("x".repeat(50_000), 0);
     // Together these are five times the limit.
     for number in 0..100 {
@@ -407,7 +370,7 @@ fn at_the_limit_a_batch_is_refused_whole_and_the_store_still_closes() -> Result<
     let long = "x".repeat(400_000);
     write(&mut store, &[("a", &long), ("b", &long)]);
     let before = data.bytes();
-    let refused = store.write(&batch(&[("c", "1"), ("d", &long)]));
+    let refused = store.write(&mut batch(&[("c", "1"), ("d", &long)]));
     assert!(matches!(refused, Err(Error::AtLimit(limit)) if limit == Limit::MIN.0));
     assert_eq!((store.bytes(), data.bytes()), (before, before));
     store.close()?;
@@ -419,22 +382,13 @@ fn at_the_limit_a_batch_is_refused_whole_and_the_store_still_closes() -> Result<
 }
 
 #[test]
-fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
-    let data = Data::new();
-    for has_refused in [true, false] {
-        data.open().0.note_refusal(has_refused);
-        assert_eq!(data.open().1.found.has_refused, has_refused);
-    }
-}
-
-#[test]
 fn a_store_above_a_lowered_limit_can_be_read() -> Result<(), Error> {
     let data = Data::new();
     run(&data, &[("a", &"x".repeat(2 << 20))]);
     let mut store = data.store(Limit::MIN);
     store.open()?;
     assert_eq!(read(&mut store)?.1.len(), 1);
-    let refused = store.write(&batch(&[("b", "1")]));
+    let refused = store.write(&mut batch(&[("b", "1")]));
     assert!(matches!(refused, Err(Error::AtLimit(_))));
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::actors::journal::TARGET;
+use crate::actors::writer::log_damage;
 use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed};
 use crate::error::StartError;
 use crate::log::warn;
@@ -64,13 +65,21 @@ impl Disk {
         if self.plays_power_cuts {
             store.play_power_cuts();
         }
-        let contents = match (store.open(), purpose) {
-            (Err(error @ Error::Damaged(_)), Purpose::Member | Purpose::Anew) => {
-                set_aside(&mut store, node, &error.to_string())?
-            }
-            (Ok(_), Purpose::Anew) => set_aside(&mut store, node, "this node begins anew")?,
-            (contents, _) => contents.map_err(refused)?,
-        };
+        let mut contents = store.open().map_err(refused)?;
+        if purpose == Purpose::Solo
+            && contents.found.is_damaged
+            && let Some(damage) = contents.damage.first()
+        {
+            let dir = store.place().dir().display();
+            return Err(StartError::Other(format!(
+                "{damage}; nothing was changed; put a copy of {dir} in its place, or save all that is intact: run 'statekeeper --export-stores {dir} > FILE', move {dir} away, start this node, and type 'import FILE'"
+            )));
+        }
+        contents.damage.iter().for_each(|it| log_damage(node, it));
+        if purpose == Purpose::Anew {
+            set_aside(&mut store, node)?;
+            contents = Contents::default();
+        }
         if purpose == Purpose::Solo && contents.found.note.members().count() > 1 {
             return Err(StartError::Other(format!(
                 "{} belongs to a cluster, and has only a part of its servers; start this node without 'solo', or give it another name",
@@ -82,13 +91,13 @@ impl Disk {
     }
 }
 
-fn set_aside(store: &mut Store, node: &NodeName, why: &str) -> Result<Contents, StartError> {
+fn set_aside(store: &mut Store, node: &NodeName) -> Result<(), StartError> {
     let aside = store.set_aside().map_err(refused)?;
     if !aside.is_empty() {
         let aside = listed(&aside);
-        warn!(target: TARGET, %node, "{why}: the records are set aside in {aside}, and this node starts with an empty store; to get them back, stop it and run {RESCUE}");
+        warn!(target: TARGET, %node, "this node begins anew: the records are set aside in {aside}, and this node starts with an empty store; to get them back, stop it and run {RESCUE}");
     }
-    Ok(Contents::default())
+    Ok(())
 }
 
 fn refused(error: Error) -> StartError {
@@ -96,9 +105,6 @@ fn refused(error: Error) -> StartError {
         Error::Locked(_) => "stop that node, or give this one another name",
         Error::Later { .. } => {
             "nothing was changed; start the later release, or name another data directory"
-        }
-        Error::Damaged(_) => {
-            "nothing was changed; put a copy of the folder in its place, or move the folder away to begin empty"
         }
         Error::Io { .. } | Error::Replaced(_) | Error::AtLimit(_) | Error::Crowded(_) => {
             "let this user read and write there, or name another data directory (--data)"

@@ -1,21 +1,26 @@
-//! Reads the files of a store, and changes none of them.
+//! Reads the files of a store, and changes none of them. Damage is reported, and all that is intact is read in spite of it.
 
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
+
+use super::files::{Files, numbers, path};
 use crate::disk::batch::{self, Entry};
 use crate::disk::error::{Error, at};
-use crate::disk::file::{self, HEAD_LEN, Head, NoHead};
+use crate::disk::file::{self, HEAD_LEN, Head, NoHead, Piece};
+use crate::disk::newest::Newest;
+use crate::disk::refusal::Refusal;
 use crate::protocol::disks::Found;
 use crate::protocol::growing;
 use crate::protocol::types::Epoch;
 
-const SUFFIX: &str = ".records";
-
-/// An empty file of this name says that the disk has refused the last cut. A full disk mostly has room for a name.
-pub(super) const REFUSED: &str = "refused";
+/// A file with an unreadable block is read in blocks of this size.
+const BLOCK_LEN: usize = 4_096;
 
 /// What a store has, beside its records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -25,6 +30,8 @@ pub(crate) struct Contents {
     pub(crate) written_ms: Option<u64>,
     /// Whether the store was closed after its last batch, so that no change is missing.
     pub(crate) was_closed: bool,
+    /// The damaged files, also those of the previous stores that were added.
+    pub(crate) damage: Vec<Damage>,
 }
 
 impl Contents {
@@ -42,180 +49,201 @@ impl Contents {
         };
         found.previous = Some(found.previous.map_or(purged, |least| least.min(purged)));
         found.generation = found.generation.max(old.generation);
+        self.damage.extend_from_slice(&previous.damage);
         true
     }
 }
 
-/// The files that count.
-#[derive(Debug)]
-pub(in crate::disk) struct Files {
-    /// The number of the first one.
-    pub(super) first: u64,
-    /// Their lengths.
-    pub(super) lens: Vec<u64>,
-    /// How much of the last one is on disk.
-    pub(super) on_disk: u64,
-    /// What a power cut has left: files from before the last rewrite, and a last file without a head.
-    pub(super) left_over: Vec<PathBuf>,
+/// A file whose durable bytes have changed, or cannot be read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Damage {
+    pub(crate) path: PathBuf,
+    /// From the first damaged frame to the end of the last one. None if the file is missing.
+    pub(crate) bytes: Option<Range<u64>>,
 }
 
-impl Files {
-    pub(super) fn none() -> Self {
-        Self {
-            first: 1,
-            lens: Vec::new(),
-            on_disk: 0,
-            left_over: Vec::new(),
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = self.path.display();
+        match &self.bytes {
+            Some(Range { start, end }) => {
+                write!(f, "{path} is damaged between bytes {start} and {end}")
+            }
+            None => write!(f, "{path} is missing"),
         }
     }
-
-    pub(super) fn next(&self) -> u64 {
-        self.first + self.lens.len() as u64
-    }
-
-    pub(super) fn last(&self) -> Option<u64> {
-        (!self.lens.is_empty()).then(|| self.next() - 1)
-    }
-
-    pub(super) fn last_len(&self) -> u64 {
-        self.lens.last().copied().unwrap_or_default()
-    }
-
-    /// Adds the next file, which has so many durable bytes.
-    pub(super) fn push(&mut self, len: u64) {
-        self.lens.push(len);
-        self.on_disk = len;
-    }
-
-    /// Notes that the last file has got so many bytes.
-    pub(super) fn grow(&mut self, bytes: u64) {
-        self.lens
-            .iter_mut()
-            .rev()
-            .take(1)
-            .for_each(|len| *len += bytes);
-    }
-
-    /// Returns the numbers of the files that do not count any more.
-    pub(super) fn drop_before(&mut self, first: u64) -> Range<u64> {
-        self.lens.drain(..(first - self.first) as usize);
-        std::mem::replace(&mut self.first, first)..first
-    }
 }
 
-/// The file of that number. It has zeros in front, so that people see the files in order.
-pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
-    dir.join(format!("{number:010}{SUFFIX}"))
+/// A file, as far as its first bytes tell.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::disk) struct Listed {
+    pub(in crate::disk) number: u64,
+    /// None if it is cut off or damaged.
+    pub(in crate::disk) head: Option<Head>,
+    pub(in crate::disk) has_frames: bool,
 }
 
-/// Passes all entries of the store in `dir` to `take`, oldest first.
+/// Passes all intact entries of the store in `dir` to `take`, oldest first.
 pub(in crate::disk) fn all(
     dir: &Path,
     mut take: impl FnMut(&Entry<'_>),
 ) -> Result<(Files, Contents), Error> {
-    let (numbers, left_over, has_torn_head) = counting(dir)?;
-    let mut files = Files {
-        first: numbers.start,
-        left_over,
-        ..Files::none()
-    };
+    let mut listed = list(dir)?;
+    let last_head = listed.iter().rev().find_map(|file| file.head);
+    let (mut files, newest) = (Files::none(), Newest::read(dir));
+    files.store = newest.as_ref().map_or(files.store, |newest| newest.store);
+    // An earlier release has not kept it up to date.
+    let newest = newest.filter(|_| last_head.is_none_or(|head| head.store != 0));
+    let named = newest.as_ref().map(|newest| newest.number);
+    // Nothing is written to a file before its head is on disk.
+    let torn = listed.pop_if(|it| it.head.is_none() && !it.has_frames && Some(it.number) > named);
+    let lowest = listed.first().map(|file| file.number).or(named);
+    files.first = last_head.map(|head| head.first).or(lowest).unwrap_or(1);
+    files.next = files.first;
+    let (old, listed) = listed.split_at(listed.partition_point(|it| it.number < files.first));
+    files.left_over = Vec::from_iter(old.iter().chain(&torn).map(|it| path(dir, it.number)));
+
     let mut contents = Contents::default();
-    contents.found.has_refused = dir.join(REFUSED).exists();
-    for number in numbers {
-        let path = path(dir, number);
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(at("read", &path))?,
-        };
-        let head = head_of(&bytes, number, &path)?.ok_or_else(|| Error::Damaged(path.clone()))?;
-        if number > files.first && head.before > files.on_disk {
-            return Err(Error::Damaged(self::path(dir, number - 1)));
+    let missing = |number| Damage {
+        path: path(dir, number),
+        bytes: None,
+    };
+    for (index, file) in listed.iter().enumerate() {
+        if file.number > files.next {
+            contents.damage.push(missing(files.next));
         }
-        let mut is_sound = true;
-        let read = file::read(&bytes, number, |entries| {
-            is_sound &= take_entries(entries, &mut contents.found, &mut take).is_some();
-        });
-        if !is_sound || read.on_disk > read.whole {
-            return Err(Error::Damaged(path));
-        }
-        files.lens.push(bytes.len() as u64);
-        files.on_disk = read.whole;
+        let next = listed.get(index + 1);
+        let next = next.filter(|next| next.number == file.number + 1);
+        let told = newest.as_ref().filter(|it| it.number == file.number);
+        let durable = next.and_then(|next| next.head).map(|head| head.before);
+        let durable = durable.or(told.map(|newest| newest.durable));
+        let (len, read) = one(
+            dir,
+            file,
+            (durable, next.is_none()),
+            &mut contents,
+            &mut take,
+        )?;
+        files.lens.insert(file.number, len);
+        (files.next, files.on_disk, files.proven) = (file.number + 1, read.end, read.on_disk);
         contents.written_ms = read.time_ms.or(contents.written_ms);
-        contents.was_closed = read.is_closed && !has_torn_head;
+        contents.was_closed = read.is_closed && torn.is_none();
     }
+    if let Some(named) = named.filter(|named| *named >= files.next) {
+        contents.damage.push(missing(named));
+        files.next = named + 1;
+    }
+    contents.found.has_refused = Refusal::is_in(dir);
+    contents.found.is_damaged = !contents.damage.is_empty();
+    contents.was_closed &= contents.damage.is_empty();
     Ok((files, contents))
 }
 
-/// None if the bytes are no entries, although their check is right.
-fn take_entries(
-    mut entries: &[u8],
-    found: &mut Found,
+/// All files in `dir`, in order.
+pub(in crate::disk) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
+    let look = |number| {
+        let (path, mut bytes) = (path(dir, number), Vec::new());
+        let read = File::open(&path).map(|file| file.take(HEAD_LEN as u64 + 1));
+        let has_frames = match read.and_then(|mut file| file.read_to_end(&mut bytes)) {
+            Err(error) if is_bad_block(&error) => true,
+            read => read.map_err(at("read", &path))? > HEAD_LEN,
+        };
+        let head = match Head::read(&bytes, number) {
+            Ok(head) => Some(head).filter(|head| head.first <= number),
+            Err(NoHead::Damaged) => None,
+            Err(NoHead::Later(format)) => return Err(Error::Later { path, format }),
+        };
+        Ok(Listed {
+            number,
+            head,
+            has_frames,
+        })
+    };
+    numbers(dir)?.into_iter().map(look).collect()
+}
+
+/// Reads one file into `contents` and `take`, and returns its length. Another file says that it had `durable` bytes.
+fn one(
+    dir: &Path,
+    file: &Listed,
+    (durable, is_last): (Option<u64>, bool),
+    contents: &mut Contents,
     take: &mut impl FnMut(&Entry<'_>),
-) -> Option<()> {
-    while !entries.is_empty() {
-        let entry = batch::next(&mut entries)?;
-        match entry {
+) -> Result<(u64, file::Read), Error> {
+    let (number, path) = (file.number, path(dir, file.number));
+    let (bytes, durable) = match fs::read(&path) {
+        Err(error) if is_bad_block(&error) => {
+            let len = fs::metadata(&path).map_or(0, |it| it.len());
+            let open = File::open(&path).ok();
+            let bytes = by_blocks(len, |block, at| {
+                open.as_ref()
+                    .is_some_and(|it| it.read_exact_at(block, at).is_ok())
+            });
+            // Zeros in the place of the last block must not pass for a torn end.
+            (bytes, durable.filter(|_| !is_last).unwrap_or(len))
+        }
+        read => (read.map_err(at("read", &path))?, durable.unwrap_or(0)),
+    };
+    let found = &mut contents.found;
+    let mut take = |entry: &Entry<'_>| {
+        match *entry {
             Entry::Record { gen_, .. } => {
                 (found.generation, found.has_records) = (found.generation.max(gen_), true);
             }
             Entry::Note(note) => found.note = growing::read(note).ok()?,
             Entry::Removal { .. } => {}
         }
-        take(&entry);
+        take(entry);
+        Some(())
+    };
+    let mut damaged = file.head.is_none().then_some(0..HEAD_LEN as u64);
+    let mut damage = |start, end| damaged.get_or_insert(start..end).end = end;
+    let read = file::read(&bytes, number, durable, |piece| match piece {
+        Piece::Whole(range) if batch::read(&bytes[range.clone()], &mut take).is_some() => {}
+        Piece::Whole(range) => damage(range.start as u64, range.end as u64),
+        Piece::Damaged(range) => {
+            let start = range.start as u64;
+            damage(start, range.end as u64);
+            batch::salvage(&bytes[range], number, start, |entry| _ = take(entry));
+        }
+    });
+    if read.end < durable {
+        damage(read.end, durable);
     }
-    Some(())
+    if damaged.is_some() {
+        let bytes = damaged;
+        contents.damage.push(Damage { path, bytes });
+    }
+    Ok((bytes.len() as u64, read))
 }
 
-/// The numbers of the files that count, the other files, and whether the last of these has a torn head.
-fn counting(dir: &Path) -> Result<(Range<u64>, Vec<PathBuf>, bool), Error> {
-    let mut numbers = numbers(dir).map_err(at("read", dir))?;
-    let mut left_over = Vec::new();
-    while let Some(last) = numbers.pop() {
-        let path = path(dir, last);
-        let mut bytes = Vec::new();
-        let read = File::open(&path).map(|file| file.take(HEAD_LEN as u64 + 1));
-        read.and_then(|mut file| file.read_to_end(&mut bytes))
-            .map_err(at("read", &path))?;
-        match head_of(&bytes, last, &path)? {
-            Some(head) if head.first <= last => {
-                let has_torn_head = !left_over.is_empty();
-                let old = numbers.iter().filter(|number| **number < head.first);
-                left_over.extend(old.map(|number| self::path(dir, *number)));
-                return Ok((head.first..last + 1, left_over, has_torn_head));
-            }
-            // Nothing is written to a file before its head is on disk.
-            None if bytes.len() <= HEAD_LEN && left_over.is_empty() => left_over.push(path),
-            Some(_) | None => return Err(Error::Damaged(path)),
+/// Whether the disk cannot read a block, or the file system has found a wrong checksum in it.
+fn is_bad_block(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
+}
+
+/// Reads `len` bytes block by block. A block for which `read_at` returns false has zeros.
+fn by_blocks(len: u64, read_at: impl Fn(&mut [u8], u64) -> bool) -> Vec<u8> {
+    let mut bytes = vec![0; len as usize];
+    for (block, at) in bytes.chunks_mut(BLOCK_LEN).zip((0..).step_by(BLOCK_LEN)) {
+        if !read_at(block, at) {
+            block.fill(0);
         }
     }
-    Ok((1..1, left_over, false))
+    bytes
 }
 
-/// None if the head is cut off or damaged.
-fn head_of(bytes: &[u8], number: u64, path: &Path) -> Result<Option<Head>, Error> {
-    match Head::read(bytes, number) {
-        Ok(head) => Ok(Some(head)),
-        Err(NoHead::Damaged) => Ok(None),
-        Err(NoHead::Later(format)) => Err(Error::Later {
-            path: path.to_owned(),
-            format,
-        }),
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// The numbers of all files, in order.
-pub(in crate::disk) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(numbers),
-        entries => entries?,
-    };
-    for entry in entries {
-        let name = entry?.file_name();
-        let digits = name.to_str().and_then(|name| name.strip_suffix(SUFFIX));
-        let digits = digits.filter(|digits| digits.len() == 10);
-        numbers.extend(digits.and_then(|digits| digits.parse::<u64>().ok()));
+    #[test]
+    fn an_unreadable_block_costs_only_itself() {
+        assert!(is_bad_block(&Errno::IO.into()) && !is_bad_block(&Errno::ACCESS.into()));
+        let bytes = by_blocks(2 * 4_096 + 5, |block, at| {
+            block.fill(7);
+            at != 4_096
+        });
+        assert_eq!(bytes, [&[7; 4_096][..], &[0; 4_096], &[7; 5]].concat());
     }
-    numbers.sort_unstable();
-    Ok(numbers)
 }

@@ -13,11 +13,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::read::{self, Files};
+use super::files::{self, Files};
 use super::{Store, create_file, stamp};
 use crate::disk::batch::Batch;
 use crate::disk::error::{Error, at};
 use crate::disk::file::{self, FRAME_LEN, HEAD_LEN, Head};
+use crate::disk::newest::Newest;
 use crate::disk::place::{create, sync_dir};
 use crate::protocol::disks::Note;
 
@@ -38,7 +39,7 @@ impl Store {
     pub(crate) fn replace(&mut self, note: &Note, sets_aside: bool) -> Result<Vec<PathBuf>, Error> {
         self.place.keep()?;
         let new = self.place.dir().join(NEW);
-        let (file, len) = self.write_new(&new, note).inspect_err(|_| {
+        let (file, files) = self.write_new(&new, note).inspect_err(|_| {
             // The next try removes it, too. Until then it would take room.
             let _ = remove(&new);
         })?;
@@ -47,8 +48,8 @@ impl Store {
             false => self.retire(PREVIOUS).map(|_| Vec::new())?,
         };
         rename(&new, &self.dir)?;
-        self.files.push(len);
-        self.open = Some(file);
+        (self.files, self.open) = (files, Some(file));
+        self.refusal.renew();
         Ok(aside)
     }
 
@@ -83,7 +84,7 @@ impl Store {
 
     /// Sets aside what somebody has left of the files. The previous stores stay.
     pub(super) fn set_rest_aside(&mut self) -> Result<(), Error> {
-        self.has_records = !read::numbers(&self.dir).is_ok_and(|files| files.is_empty());
+        self.has_records = !files::numbers(&self.dir).is_ok_and(|files| files.is_empty());
         self.retire(ASIDE).map(drop)
     }
 
@@ -97,24 +98,34 @@ impl Store {
         remove(&self.place.dir().join(TRASH))
     }
 
-    /// Writes a durable store into `dir`. Returns its only file, and the length of that.
-    fn write_new(&self, dir: &Path, note: &Note) -> Result<(File, u64), Error> {
-        let batch = Batch::of_note(note);
-        let len = (HEAD_LEN + FRAME_LEN + batch.bytes().len()) as u64;
+    /// Writes a durable store into `dir`, and returns its only file.
+    fn write_new(&self, dir: &Path, note: &Note) -> Result<(File, Files), Error> {
+        let (mut batch, mut files) = (Batch::of_note(note), Files::none());
+        let (start, entries_at) = (HEAD_LEN as u64, (HEAD_LEN + FRAME_LEN) as u64);
+        let (store, number, len) = (files.store, files.next, entries_at + batch.len());
         remove(dir)?;
         self.limit.check(self.place.dir(), 0, len)?;
         create(dir)?;
-        let (number, start) = (1, HEAD_LEN as u64);
         let head = Head {
+            store,
             first: number,
             before: 0,
         };
         let mut file = create_file(dir, number, head)?;
-        let frame = file::frame(number, start, stamp(start), batch.bytes());
-        let written = file.write_all(&[&frame, batch.bytes()].concat());
+        let entries = batch.seal(number, entries_at);
+        let frame = file::frame(number, start, stamp(start), entries);
+        let written = file.write_all(&[&frame, entries].concat());
         let synced = written.and_then(|()| file.sync_data());
-        synced.map_err(at("write", &read::path(dir, number)))?;
-        Ok((file, len))
+        synced.map_err(at("write", &files::path(dir, number)))?;
+        let newest = Newest {
+            store,
+            number,
+            durable: len,
+            node: self.place.node().to_owned(),
+        };
+        newest.write(dir)?;
+        files.push(len);
+        Ok((file, files))
     }
 
     /// Moves the files to the next directory with that prefix, and returns it. Files without any record are deleted instead.
@@ -129,7 +140,7 @@ impl Store {
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
         (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
-        self.has_refused = false;
+        self.has_failed_sync = false;
         Ok(moved)
     }
 }

@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::{Data, KIND, Records, bytes_of, note, read, replace, run, tree};
+use super::{Data, KIND, Records, bytes_of, note, read, replace, run};
 use crate::disk::{Batch, Error, Store};
 use crate::protocol::engine::Records as _;
 use crate::protocol::types::Epoch;
@@ -75,11 +75,11 @@ impl History {
                     }
                 }
                 self.states.push((records, noted));
-                return self.store().write(&batch);
+                return self.store().write(&mut batch);
             }
             Step::Note => {
                 self.states.push((records, noted + 1));
-                return self.store().write(&Batch::of_note(&note(noted + 1)));
+                return self.store().write(&mut Batch::of_note(&note(noted + 1)));
             }
             Step::Sync => self.store().sync()?,
             Step::Close => {
@@ -93,7 +93,7 @@ impl History {
                     batch.put(KIND, name, Epoch(1), 1, data);
                 }
                 self.store().begin_rewrite()?;
-                self.store().write(&batch)?;
+                self.store().write(&mut batch)?;
                 self.store().sync()?;
             }
             Step::EndRewrite => {
@@ -102,7 +102,7 @@ impl History {
             }
         }
         self.synced = self.states.len() - 1;
-        let last = tree(&self.data.dir()).pop_last();
+        let last = self.data.files().pop();
         self.end = last.map(|(file, bytes)| (file, bytes.len()));
         Ok(())
     }
@@ -112,6 +112,7 @@ impl History {
         self.store = None;
         let (store, contents, records) = self.data.open();
         assert_eq!(&(records, contents.found.note.changes), self.last());
+        assert!(!contents.found.is_damaged);
         self.store = Some(store);
         contents.was_closed
     }
@@ -124,19 +125,15 @@ impl History {
         self.states.last().expect("the empty state at least")
     }
 
-    /// What a reader finds while the file has these bytes, and whether it takes the store for closed. None if it refuses the store.
+    /// What a reader finds while the file has these bytes, and whether it takes the store for closed. None if it reports damage.
     fn read_with(&mut self, file: &Path, bytes: &[u8]) -> Option<(State, bool)> {
         let whole = bytes_of(file);
         replace(file, bytes);
         let found = read(self.store());
         replace(file, whole);
-        match found {
-            Ok((contents, records)) => {
-                Some(((records, contents.found.note.changes), contents.was_closed))
-            }
-            Err(Error::Damaged(_) | Error::Later { .. }) => None,
-            Err(error) => panic!("{error}"),
-        }
+        let (contents, records) = found.expect("the store is read");
+        let state = (records, contents.found.note.changes);
+        (!contents.found.is_damaged).then_some((state, contents.was_closed))
     }
 
     /// Checks that the reader tells of a loss, and that what is left is a state that the store once had. So no batch is there in part,
@@ -150,13 +147,11 @@ impl History {
 
     /// Checks that a flipped bit in a closed store never passes for the end that a power cut takes.
     fn check_flip_after_close(&mut self, file: &Path, bytes: &[u8]) {
-        if let Some((state, was_closed)) = self.read_with(file, bytes) {
-            assert_eq!((&state, was_closed), (self.last(), false));
-        }
+        assert_eq!(self.read_with(file, bytes), None);
     }
 
     fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
-        tree(&self.data.dir()).into_iter().collect()
+        self.data.files()
     }
 }
 
@@ -235,7 +230,7 @@ proptest! {
     }
 
     #[test]
-    fn a_closed_store_with_a_flipped_bit_is_refused_or_has_everything(steps in steps(), places in vec(any::<Index>(), 8)) {
+    fn a_closed_store_with_a_flipped_bit_is_damaged(steps in steps(), places in vec(any::<Index>(), 8)) {
         let mut history = History::of(&[steps, vec![Step::Close]].concat());
         for (file, bytes) in history.files() {
             for place in &places {
@@ -264,13 +259,14 @@ proptest! {
 
         let (_, contents, mut records) = history.data.open();
         let noted = contents.found.note.changes;
-        prop_assert!(!contents.was_closed);
+        prop_assert!(!contents.was_closed && !contents.found.is_damaged);
         prop_assert!(history.states[history.synced..].contains(&(records.clone(), noted)));
 
         // The hole is no damage later on, and the batches behind it do not come back.
         run(&history.data, &[("later", "1")]);
         records.insert("later".to_owned(), b"1".to_vec());
         let (_, contents, later) = history.data.open();
+        prop_assert!(!contents.found.is_damaged);
         prop_assert_eq!((later, contents.found.note.changes), (records, noted));
     }
 }

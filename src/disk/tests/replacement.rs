@@ -145,7 +145,7 @@ fn a_store_shows_the_least_purged_of_the_previous_stores_of_its_cluster() -> Res
         store.replace(&member(cluster, purged), false)?;
         let mut batch = Batch::default();
         batch.put(KIND, "a", Epoch(generation), 1, b"x");
-        store.write(&batch)?;
+        store.write(&mut batch)?;
     }
     store.replace(&member(1, 9), false)?;
     drop(store);

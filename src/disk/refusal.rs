@@ -1,0 +1,131 @@
+//! The marker `refused`: an empty file which says that the store lacks the last checkpoint. A full disk mostly has room for a name.
+//!
+//! Two threads write it. The writer does so when a checkpoint fails. While the writer hangs in a checkpoint, a short-lived thread does.
+//! That thread may run late, so it looks under the lock whether a checkpoint is still due. A complete checkpoint ends that under the
+//! same lock, and removes the marker. So no marker appears after the checkpoint that should have removed it.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+use super::place::{delete, private_file, sync_dir};
+use crate::sync::lock;
+
+const NAME: &str = "refused";
+
+/// The marker of one store.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    dir: PathBuf,
+    /// Whether a checkpoint was ordered since the last complete one.
+    is_due: AtomicBool,
+    has_thread: AtomicBool,
+    marker: Mutex<Marker>,
+}
+
+/// What is durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Marker {
+    Absent,
+    Present,
+    /// The last change has failed, or had no fsync.
+    Unknown,
+    /// The store has ended, and the directory may be another node's.
+    Released,
+}
+
+impl Refusal {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        let marker = match Self::is_in(&dir) {
+            true => Marker::Unknown,
+            false => Marker::Absent,
+        };
+        Self {
+            dir,
+            is_due: false.into(),
+            has_thread: false.into(),
+            marker: marker.into(),
+        }
+    }
+
+    /// Whether the store in `dir` has the marker.
+    pub(super) fn is_in(dir: &Path) -> bool {
+        dir.join(NAME).exists()
+    }
+
+    /// Notes that a checkpoint was ordered. This never blocks.
+    pub(crate) fn expect_checkpoint(&self) {
+        self.is_due.store(true, SeqCst);
+    }
+
+    /// Creates the marker on another thread, if a checkpoint is still due by then. This never blocks. None if no thread was started.
+    pub(crate) fn mark_stalled(self: &Arc<Self>) -> Option<JoinHandle<()>> {
+        if self.has_thread.swap(true, SeqCst) {
+            return None;
+        }
+        let this = Arc::clone(self);
+        let named = thread::Builder::new().name("statekeeper-stall".to_owned());
+        let spawned = named.spawn(move || {
+            let mut marker = lock(&this.marker);
+            if this.is_due.load(SeqCst) && matches!(*marker, Marker::Absent | Marker::Unknown) {
+                this.create();
+                *marker = Marker::Unknown;
+            }
+            this.has_thread.store(false, SeqCst);
+        });
+        self.has_thread.fetch_and(spawned.is_ok(), SeqCst);
+        spawned.ok()
+    }
+
+    /// Notes whether the disk has refused the last checkpoint, as far as the disk takes that.
+    pub(super) fn note(&self, has_refused: bool) {
+        let mut marker = lock(&self.marker);
+        self.is_due.fetch_and(has_refused, SeqCst);
+        let (is_done, wanted) = match (has_refused, *marker) {
+            (true, Marker::Present) | (false, Marker::Absent) => return,
+            (true, _) => (self.create(), Marker::Present),
+            (false, _) => (delete(&self.dir.join(NAME)).is_ok(), Marker::Absent),
+        };
+        *marker = match is_done && sync_dir(&self.dir).is_ok() {
+            true => wanted,
+            false => Marker::Unknown,
+        };
+    }
+
+    /// Carries the marker over to a new directory of the same name.
+    pub(super) fn renew(&self) {
+        let mut marker = lock(&self.marker);
+        if *marker != Marker::Absent {
+            self.create();
+            *marker = Marker::Unknown;
+        }
+    }
+
+    /// Ends all changes.
+    pub(super) fn release(&self) {
+        *lock(&self.marker) = Marker::Released;
+    }
+
+    fn create(&self) -> bool {
+        private_file().open(self.dir.join(NAME)).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_blocks_no_caller_and_has_one_thread_at_most() {
+        let dir = tempfile::tempdir().unwrap();
+        let refusal = Arc::new(Refusal::new(dir.path().to_owned()));
+        let hanging = lock(&refusal.marker);
+        refusal.expect_checkpoint();
+        let thread = refusal.mark_stalled().unwrap();
+        assert!(refusal.mark_stalled().is_none());
+        drop(hanging);
+        thread.join().unwrap();
+        assert!(Refusal::is_in(dir.path()));
+    }
+}
