@@ -25,15 +25,23 @@ pub(crate) enum Error {
     /// A later release wrote the file. Nothing was changed.
     #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
     Later { path: PathBuf, format: u32 },
-    /// Bytes that had reached the disk have changed, or are missing.
-    #[error("{} is damaged, or a part of it is missing", .0.display())]
-    Damaged(PathBuf),
     /// The records have as many bytes as they may have.
     #[error("the records have reached their limit of {0} bytes (--disk-max)")]
     AtLimit(u64),
     /// The rest of the disk is for others.
     #[error("only {0} bytes are free on the disk, and these are left for others")]
     Crowded(u64),
+}
+
+impl Error {
+    /// Whether the disk has no room, or the user's quota has none.
+    pub(crate) fn is_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        match self {
+            Self::Io { source, .. } => matches!(source.kind(), StorageFull | QuotaExceeded),
+            _ => matches!(self, Self::Crowded(_)),
+        }
+    }
 }
 
 /// Adds to an error what was being done, and where.

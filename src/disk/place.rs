@@ -3,6 +3,7 @@
 //! ```text
 //!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last
 //!   NAME.disk/records/     the store
+//!   NAME.disk/previous-1/  the store before it, until all copies are durable again
 //!   NAME.disk/aside-1/     records that the cluster has gone on without
 //! ```
 //! NAME is without the host, since a container gets a new one at each start. Several nodes of one name may share a data directory, and
@@ -18,6 +19,7 @@ use std::time::{Duration, SystemTime};
 
 use super::error::{Error, at};
 use super::file::later_format;
+use super::store::files;
 use crate::protocol::types::{FolderId, NodeName};
 
 const TITLE: &str = "statekeeper folder, format ";
@@ -29,9 +31,6 @@ const LOCK: &str = "lock";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
-
-/// How many sets of records are kept aside. The oldest one is deleted for a further one.
-const ASIDE_MAX: usize = 3;
 
 /// A process that has just ended may hold its lock for a moment longer, in a child that it was starting.
 const LOCK_TRIES: u32 = 20;
@@ -87,6 +86,10 @@ impl Place {
         &self.dir
     }
 
+    pub(super) fn node(&self) -> &str {
+        &self.label.node
+    }
+
     /// Makes the folder again, with its id, if somebody has removed it or the data directory.
     ///
     /// # Errors
@@ -116,42 +119,6 @@ impl Place {
     /// Creates the directory of the store, unless it is there.
     pub(super) fn create_records(&self) -> Result<(), Error> {
         create(&self.records())
-    }
-
-    /// Moves the store out of the way, and returns where it is now.
-    pub(crate) fn set_aside(&self) -> Result<PathBuf, Error> {
-        let names = fs::read_dir(&self.dir).map_err(at("read", &self.dir))?;
-        let number = |entry: fs::DirEntry| {
-            let name = entry.file_name();
-            name.to_str()?.strip_prefix("aside-")?.parse::<u32>().ok()
-        };
-        let mut numbers: Vec<u32> = names.flatten().filter_map(number).collect();
-        numbers.sort_unstable();
-        let aside = |number: u64| self.dir.join(format!("aside-{number}"));
-        let next = aside(numbers.last().map_or(1, |last| u64::from(*last) + 1));
-        self.move_records(&next)?;
-        for old in numbers.iter().rev().skip(ASIDE_MAX - 1) {
-            remove(&aside((*old).into()))?;
-        }
-        Ok(next)
-    }
-
-    /// Deletes the store. A power cut leaves all of it, or nothing.
-    pub(super) fn delete_records(&self) -> Result<(), Error> {
-        let trash = self.dir.join("trash");
-        remove(&trash)?;
-        self.move_records(&trash)?;
-        remove(&trash)
-    }
-
-    fn move_records(&self, to: &Path) -> Result<(), Error> {
-        let records = self.records();
-        match fs::rename(&records, to) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            moved => moved
-                .and_then(|()| sync_dir(&self.dir))
-                .map_err(at("move", &records)),
-        }
     }
 
     fn lock(dir: &Path, node: &NodeName, tries: u32) -> Result<Self, Error> {
@@ -206,16 +173,29 @@ impl Label {
     }
 
     fn write(&self, dir: &Path) -> Result<(), Error> {
-        let (path, new) = (dir.join(LABEL), dir.join("folder.new"));
         let text = format!("{TITLE}1\nid {:016x}\nnode {}\n", self.id.0, self.node);
-        let write = || {
-            let mut file = private_file().truncate(true).open(&new)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&new, &path)?;
-            sync_dir(dir)
-        };
-        write().map_err(at("write", &path))
+        write_whole(dir, LABEL, &text)
+    }
+}
+
+/// Writes a small file in `dir` durably. A crash leaves the old text or the new one.
+pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
+    let write = || {
+        let mut file = private_file().truncate(true).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, &path)?;
+        sync_dir(dir)
+    };
+    write().map_err(at("write", &path))
+}
+
+/// Deletes a file, if it is there.
+pub(super) fn delete(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted.map_err(at("delete", path)),
     }
 }
 
@@ -236,6 +216,12 @@ fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     Ok(lock)
 }
 
+/// Whether a running node uses the `NAME.disk` at `dir`. This creates no file.
+pub(super) fn is_locked(dir: &Path) -> bool {
+    let lock = File::open(dir.join(LOCK));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
 /// Whether a path leads to the file that is open.
 pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
     let id = |it: &Metadata| (it.dev(), it.ino());
@@ -251,29 +237,31 @@ pub(super) fn private_file() -> OpenOptions {
 
 /// Brings the names in a directory to the disk.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    match File::open(dir)?.sync_all() {
+        // Some file systems have no fsync for directories, and say EINVAL. PostgreSQL ignores that, too.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
 }
 
 /// When the records in a folder were written last. None if it has none.
 fn last_written(dir: &Path) -> Option<SystemTime> {
-    let files = fs::read_dir(dir.join(RECORDS)).ok()?.flatten();
-    let times = files.filter_map(|file| file.metadata().ok()?.modified().ok());
+    let records = dir.join(RECORDS);
+    let numbers = files::numbers(&records).ok()?.into_iter();
+    let times = numbers.filter_map(|number| modified(&files::path(&records, number)));
     times.max()
 }
 
+fn modified(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).ok()?.modified().ok()
+}
+
 /// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.
-fn create(dir: &Path) -> Result<(), Error> {
+pub(super) fn create(dir: &Path) -> Result<(), Error> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created
             .and_then(|()| dir.parent().map_or(Ok(()), sync_dir))
             .map_err(at("create", dir)),
-    }
-}
-
-fn remove(dir: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(at("delete", dir)),
     }
 }
