@@ -1,5 +1,6 @@
 //! Disks, as a user of the library sees them: what comes back after a power cut, and after a stop of all nodes.
 
+mod outages;
 mod recorded;
 mod sizes;
 mod solo;

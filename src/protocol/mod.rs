@@ -74,7 +74,7 @@
 //! - **Copies left** (`members/copies.rs`). Nothing is lost if the backups cover all members that have vanished since the last
 //!   barrier.
 //! - **Possible loss** (`members/loss.rs`). If something may be lost, the members say so. If the terms want it, they answer nobody
-//!   until an operator accepts the loss. If all have folders, and the terms want that or no majority is left, they wait for the folders.
+//!   until an operator accepts the loss. If all have disks, the view carries the report, and opens an outage or waits for the stores.
 //! - **Forget** (`members/forget.rs`). An operator's word makes a node dead, unless the node is still heard.
 //! - **Leave** (`members/leave.rs`). A leaver whose barrier is complete says farewell, so that the others do not wait for its
 //!   lease.
@@ -172,7 +172,7 @@
 //!
 //! - **Changes** (`engine/slots/changes.rs`). A part marks what changes, and copies the latest version of it into the next cut.
 //! - **Cuts** (`disks/cuts.rs`). A node writes a *cut* twice a second, and ends it with a *note* on its place in the cluster. A newcomer
-//!   empties its folder. A disk that takes nothing for ten seconds is given up.
+//!   replaces its store, and keeps the old one until the new one has its copies. A disk that takes nothing for ten seconds is given up.
 //! - **Rounds** (`disks/rounds.rs`). A member asks in its pings, and each other one answers when a cut that began later is on disk.
 //! - **Settling** (`disks/settling.rs`). A disk keeps a record that has moved away until the other disks have it. A blank is dropped
 //!   only when no folder that counts has an older copy.
@@ -183,6 +183,10 @@
 //! - **Roll** (`disks/roll.rs`). The notes of the folders say whose records count, who is missing, and whether something may be lost.
 //! - **Restore** (`members/restore.rs`). After a stop of all, and in the place of a possible loss, a view *waits* for the folders. The
 //!   next one goes on from all of them at once, in an epoch beyond any that a client can have seen.
+//! - **Outages** (`members/outages.rs`). If more disks are missing than the backups cover, a majority goes on in an *outage*. Only the
+//!   return of the stores ends it, or an operator, or an operator's option.
+//! - **Proof** (`engine/proof.rs`). During an outage, a key is served only if the members can prove that they have its latest version,
+//!   or that it never existed.
 //!
 //! # Frames
 //!

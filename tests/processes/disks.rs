@@ -14,6 +14,8 @@ mod faults;
 mod folders;
 mod hosts;
 mod options;
+mod outages;
 mod power_cuts;
 mod random;
+mod restores;
 mod stops;

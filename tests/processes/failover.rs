@@ -212,7 +212,7 @@ fn thousands_of_players_survive_their_node() {
 
 #[test]
 fn losing_a_player_and_its_keeper_at_once_is_said_loudly() {
-    let cluster = Cluster::start(5);
+    let cluster = Cluster::start_with(Sandbox::new(), 5, |spec| spec.flag("--no-disk"));
     let (lost, kept) = (cluster.player_on("a", "b"), cluster.player_on("a", "c"));
     for name in ["a", "b"] {
         cluster.stop(name);

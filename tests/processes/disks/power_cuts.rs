@@ -3,15 +3,13 @@
 use std::fs;
 
 use super::ledger::Version;
-use super::stage::{ABC, POWER_CUTS, Stage, awaited_by, counter, disk_line};
+use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, counter, disk_line};
 use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
 use crate::support::{wait_for, wait_until};
 
 const BY_ITSELF: &str = "this wait ends by itself";
-
-const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 #[test]
 fn after_a_power_cut_all_is_there_that_the_disks_had_and_the_log_says_what_may_be_missing() {
@@ -156,28 +154,6 @@ fn a_cluster_that_refuses_goes_on_without_the_folders_when_the_loss_is_accepted(
         .filter(|name| name.starts_with("resting"))
         .count();
     assert!(left > 100, "{left} players are left");
-}
-
-#[test]
-fn a_loss_just_before_the_power_cut_is_told_after_it_until_it_is_accepted() {
-    let stage = Stage::with(&FIVE, |spec| spec);
-    let tells = |name: &&str| stage.cluster.node(name).view().possible_loss;
-    stage.wait_safe("a");
-    stage.without_client(|| {
-        stage.kill(&["d", "e"]);
-        wait_until("the others go on", || ABC.iter().all(tells));
-        stage.wait_safe("a");
-        stage.kill(&ABC);
-        stage.start(&FIVE);
-        stage.cluster.wait_serving();
-        assert!(ABC.iter().all(tells), "a node has forgotten the loss");
-        assert_eq!(stage.cluster.node("a").ask("accept_loss"), "ok");
-        wait_until("no node tells of it", || !FIVE.iter().any(tells));
-        stage.stop_all();
-        stage.start(&FIVE);
-        stage.cluster.wait_serving();
-        assert!(!FIVE.iter().any(tells));
-    });
 }
 
 /// A row of a database that takes only greater versions.

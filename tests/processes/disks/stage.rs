@@ -21,6 +21,7 @@ use crate::support::sandbox::Sandbox;
 use crate::support::{wait_for, wait_until};
 
 pub(super) const ABC: [&str; 3] = ["a", "b", "c"];
+pub(super) const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// With this variable `kill -9` is a power cut. Its value says for how many milliseconds nodes that have everything wait for a folder.
 pub(super) const POWER_CUTS: &str = "STATEKEEPER_POWER_CUTS";

@@ -1,0 +1,311 @@
+//! Stores that are old copies, damaged, or being replaced. The newest copy of each player comes back, or the nodes say why not.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::stage::{ABC, POWER_CUTS, Stage, awaited_by, copy, disk_line, files};
+use crate::support::load::players;
+use crate::support::wait_until;
+
+const COUNT: usize = 120;
+
+/// Imports players that never change, and runs the scene while the client rests.
+fn with_players(stage: Stage, scene: impl FnOnce(&Stage)) {
+    stage.without_client(|| {
+        let line =
+            |key| format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":7}}}}\n");
+        let file = stage.cluster.sandbox.path("kept.jsonl");
+        fs::write(
+            &file,
+            String::from_iter(players("kept", COUNT).iter().map(line)),
+        )
+        .expect("a file");
+        let import = format!("import {}", file.display());
+        wait_until("they are imported", || {
+            stage
+                .cluster
+                .node("a")
+                .ask(&import)
+                .starts_with("imported ")
+        });
+        stage.wait_safe("a");
+        scene(&stage);
+    });
+}
+
+/// How many of these players the cluster has, when all nodes that run serve.
+fn kept(stage: &Stage) -> usize {
+    stage.cluster.wait_serving();
+    let export = stage.export(stage.cluster.nodes()[0].name());
+    let is_kept =
+        |(name, (points, _)): &(&String, &(i64, _))| name.starts_with("kept") && *points == 7;
+    export.iter().filter(is_kept).count()
+}
+
+fn backup(stage: &Stage, name: &str) -> PathBuf {
+    stage.cluster.sandbox.path(&format!("backup-{name}"))
+}
+
+fn restart(stage: &Stage, name: &str, meanwhile: impl FnOnce()) {
+    assert!(stage.terminate(&[name]));
+    meanwhile();
+    stage.start(&[name]);
+    stage.cluster.wait_serving();
+}
+
+/// Waits until all nodes are in one view that waits and names the `cause`, and follows its advice.
+#[track_caller]
+fn accept(stage: &Stage, cause: &str) {
+    let (nodes, last) = (stage.cluster.nodes(), stage.cluster.node("c"));
+    wait_until("the nodes name the cause", || {
+        let view = last.view();
+        assert_ne!(view.state, "serving");
+        view.members.len() == nodes.len() && last.lines("view").concat().contains(cause)
+    });
+    wait_until("the advice is given", || {
+        last.reward("kept1", 0).contains("'accept_loss'")
+    });
+    assert_eq!(last.ask("accept_loss"), "ok");
+}
+
+#[test]
+fn a_backup_that_was_taken_node_by_node_has_all_players() {
+    with_players(Stage::new(), |stage| {
+        for name in ABC {
+            restart(stage, name, || {
+                copy(&stage.data(name), &backup(stage, name))
+            });
+            stage.wait_safe(name);
+            stage.wait_on_disk();
+        }
+        stage.stop_all();
+        ABC.iter()
+            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
+        stage.start(&ABC);
+        accept(stage, "older than the others");
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
+fn snapshots_from_different_moments_have_all_players() {
+    with_players(Stage::new(), |stage| {
+        let snapshot = |name| {
+            stage.cluster.stop(name);
+            copy(&stage.data(name), &backup(stage, name));
+            stage.cluster.cont(name);
+        };
+        snapshot("a");
+        snapshot("b");
+        restart(stage, "c", || {});
+        stage.wait_safe("c");
+        stage.wait_on_disk();
+        stage.wait_on_disk();
+        snapshot("c");
+        stage.kill(&ABC);
+        ABC.iter()
+            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
+        stage.start(&ABC);
+        accept(stage, "older than the others");
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
+fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
+    with_players(Stage::new(), |stage| {
+        stage.stop_all();
+        let place = |name: &str, player: &str| {
+            let wanted = [&[player.len() as u8], player.as_bytes()].concat();
+            files(&stage.folder(name).join("records"))
+                .into_iter()
+                .find_map(|(path, bytes)| {
+                    let at = bytes.windows(wanted.len()).position(|it| it == wanted)?;
+                    Some((
+                        stage.folder(name).join("records").join(path),
+                        bytes,
+                        at + wanted.len(),
+                    ))
+                })
+        };
+        for (name, other) in [("a", "b"), ("b", "a")] {
+            let only_here = players("kept", COUNT)
+                .into_iter()
+                .filter(|it| place(other, it).is_none());
+            let (path, mut bytes, at) = only_here
+                .rev()
+                .find_map(|it| place(name, &it))
+                .expect("a record");
+            bytes[at + 8] ^= 1;
+            fs::write(path, bytes).expect("a file");
+        }
+        stage.start(&ABC);
+        accept(stage, "the store is damaged");
+        assert_eq!(kept(stage), COUNT);
+        // The damaged files are rewritten, so the next start needs no operator.
+        stage.wait_safe("a");
+        stage.stop_all();
+        stage.start(&ABC);
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
+fn a_node_that_joins_keeps_its_records_until_the_new_ones_are_durable() {
+    with_players(Stage::with(&["a", "b"], |spec| spec), |stage| {
+        restart(stage, "b", || stage.break_disk("b", "full"));
+        stage.kill(&["a", "b"]);
+        fs::remove_dir_all(stage.data("a")).expect("its data");
+        stage.mend_disk("b");
+        stage.start(&["a", "b"]);
+        stage.forget("a");
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
+fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
+    with_players(Stage::new(), |stage| {
+        stage.kill(&["b"]);
+        stage.cluster.wait_serving();
+        // The new store of b cannot settle while the disk of a is late.
+        stage.wait_safe("a");
+        stage.break_disk("a", "slow");
+        stage.start(&["b"]);
+        let previous = stage.folder("b").join("previous-1");
+        wait_until("b keeps its old records", || previous.exists());
+        stage.mend_disk("a");
+        wait_until("b deletes them", || !previous.exists());
+        assert!(!stage.folder("b").join("aside-1").exists());
+    });
+}
+
+#[test]
+fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
+    with_players(Stage::new(), |stage| {
+        ABC.iter().for_each(|name| stage.break_disk(name, "full"));
+        for name in ABC {
+            wait_until("the disks are given up", || {
+                let is_given_up =
+                    |of: &&str| disk_line(&stage.cluster.node(name), of).contains("given up");
+                ABC.iter().all(is_given_up)
+            });
+            stage.kill(&[name]);
+            stage.start(&[name]);
+            stage.cluster.wait_serving();
+        }
+        stage.kill(&ABC);
+        ABC.iter().for_each(|name| stage.mend_disk(name));
+        stage.start(&ABC);
+        assert_eq!(kept(stage), COUNT);
+        assert!(stage.cluster.node("a").view().possible_loss);
+    });
+}
+
+#[test]
+fn changes_that_are_lost_behind_hanging_disks_are_reported() {
+    with_players(Stage::new(), |stage| {
+        ABC.iter().for_each(|name| stage.break_disk(name, "slow"));
+        let is_marked = |name: &&str| stage.folder(name).join("records/refused").exists();
+        wait_until("the stores are marked", || ABC.iter().all(is_marked));
+        assert_eq!(stage.cluster.node("a").reward("late", 1), "1");
+        stage.kill(&ABC);
+        ABC.iter().for_each(|name| stage.mend_disk(name));
+        stage.start(&ABC);
+        assert_eq!(kept(stage), COUNT);
+        assert!(
+            stage
+                .cluster
+                .nodes()
+                .iter()
+                .all(|it| it.view().possible_loss)
+        );
+    });
+}
+
+#[test]
+fn a_store_that_is_newer_than_its_restored_cluster_is_set_aside_and_reported() {
+    with_players(
+        Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500")),
+        |stage| {
+            stage.stop_all();
+            let two = ["a", "b"];
+            two.iter()
+                .for_each(|it| copy(&stage.data(it), &backup(stage, it)));
+            stage.start(&ABC);
+            stage.cluster.wait_serving();
+            stage.wait_safe("a");
+            stage.wait_on_disk();
+            stage.stop_all();
+            two.iter()
+                .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
+            stage.start(&two);
+            stage.cluster.wait_serving();
+            assert!(!stage.cluster.node("a").view().possible_loss);
+            stage.start(&["c"]);
+            stage.cluster.wait_serving();
+            assert!(
+                stage
+                    .cluster
+                    .nodes()
+                    .iter()
+                    .all(|it| it.view().possible_loss)
+            );
+            assert!(
+                stage
+                    .wait_logged("c", "set aside")
+                    .contains("--export-stores")
+            );
+        },
+    );
+}
+
+#[test]
+fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
+    let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500"));
+    stage.kill(&["c"]);
+    stage.cluster.wait_serving();
+    stage.wait_safe("a");
+    stage.cut_power();
+    stage.come_back(&["a", "b"]);
+}
+
+#[test]
+fn nodes_that_begin_by_number_do_not_give_up_the_disks_of_replaced_ones() {
+    let options =
+        |spec: crate::support::node::Spec| spec.option("--begin-with", "3").env(POWER_CUTS, "1");
+    with_players(Stage::with(&ABC, options), |stage| {
+        stage.kill(&ABC);
+        let all = ["a", "b", "c", "d", "e"];
+        stage.start_as(["a", "d", "e"].map(|it| stage.spec_among(it, &all)).into());
+        let a = stage.cluster.node("a");
+        // Each answer takes longer than the nodes would wait for a store that is not needed.
+        wait_until("three nodes wait", || {
+            a.view().members.len() == 3 && awaited_by(&a) == ["b", "c"]
+        });
+        let answer = stage.cluster.node("d").reward("kept1", 0);
+        assert!(
+            answer.contains("forget b@") && !answer.contains("by itself"),
+            "{answer}"
+        );
+        stage.start(&["b", "c"]);
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
+fn clones_of_a_node_with_records_say_that_their_stores_are_copies() {
+    with_players(Stage::new(), |stage| {
+        stage.stop_all();
+        for name in ["b", "c"] {
+            copy(&stage.folder("a"), &stage.folder(name));
+        }
+        stage.start(&ABC);
+        for name in ABC {
+            let node = stage.cluster.node(name);
+            wait_until("the cause is named", || {
+                node.lines("view").concat().contains("cloned machine")
+            });
+        }
+    });
+}
