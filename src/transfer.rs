@@ -40,6 +40,9 @@ pub enum Order {
     Export {
         /// Where the last reply has ended. None at the beginning.
         from: Option<Cursor>,
+        /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while nodes are missing.
+        #[serde(default, skip_serializing_if = "growing::is_default")]
+        allows_incomplete: bool,
     },
     /// Take these servers.
     Import {
@@ -59,6 +62,9 @@ pub enum Reply {
         servers: Vec<Saved>,
         /// None after the last range.
         next: Option<Cursor>,
+        /// The whole names of the missing nodes. If there are any, the range may lack actors.
+        #[serde(default, skip_serializing_if = "growing::is_default")]
+        missing: Vec<String>,
     },
     /// What became of each server, in their order.
     Imported(Vec<Imported>),

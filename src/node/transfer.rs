@@ -10,7 +10,7 @@ use crate::actors::writer::Writer;
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::PARTS;
-use crate::protocol::engine::{ListedBackup, Selection};
+use crate::protocol::engine::{ListedBackup, Page, Selection};
 use crate::protocol::types::{Key, KeyRef, Kind};
 use crate::transfer::{
     self, CONTENT_BYTES_MAX, Content, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
@@ -23,7 +23,10 @@ impl Node {
     /// Carries out an order. An error says why no try will succeed.
     pub(super) async fn transfer(&self, order: Order) -> Result<Reply, String> {
         match order {
-            Order::Export { from } => self.export(from).await,
+            Order::Export {
+                from,
+                allows_incomplete,
+            } => checked(self.export(from).await?, allows_incomplete),
             Order::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
                 "got {} servers at once; expected at most {SERVERS_MAX}",
                 servers.len()
@@ -56,6 +59,7 @@ impl Node {
                 self.name()
             ));
         }
+        let missing = self.missing_for(&page);
         let backups = page
             .backups
             .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
@@ -73,7 +77,14 @@ impl Node {
         Ok(Reply::Exported {
             servers: servers.collect::<Result<_, _>>()?,
             next,
+            missing,
         })
+    }
+
+    /// The whole names of the missing nodes whose actors this page may lack.
+    #[expect(clippy::unused_self, reason = "each page has all keys of its range")]
+    fn missing_for(&self, _page: &Page) -> Vec<String> {
+        Vec::new()
     }
 
     async fn import(&self, saved: &Saved, replaces: bool) -> Imported {
@@ -116,6 +127,19 @@ impl Node {
     }
 }
 
+/// Refuses an incomplete page to a shell that would take it for a complete one.
+fn checked(reply: Reply, allows_incomplete: bool) -> Result<Reply, String> {
+    match &reply {
+        Reply::Exported { missing, .. } if !missing.is_empty() && !allows_incomplete => {
+            Err(format!(
+                "the export would be incomplete, since these nodes are missing: {}; start them, or export with the shell of a later release",
+                missing.join(", ")
+            ))
+        }
+        _ => Ok(reply),
+    }
+}
+
 fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, String> {
     let ListedBackup {
         key,
@@ -145,4 +169,22 @@ fn kind_of(server: &str) -> Kind {
     let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
     let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());
     hash.map_or_else(|| Kind::of(server), Kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_shell_gets_an_error_in_place_of_an_incomplete_page() {
+        let page = |missing: &[&str]| Reply::Exported {
+            servers: Vec::new(),
+            next: None,
+            missing: missing.iter().map(ToString::to_string).collect(),
+        };
+        assert_eq!(checked(page(&[]), false), Ok(page(&[])));
+        assert_eq!(checked(page(&["a@h"]), true), Ok(page(&["a@h"])));
+        let error = checked(page(&["a@h", "b@h"]), false).expect_err("it is refused");
+        assert!(error.contains("missing: a@h, b@h;"), "{error}");
+    }
 }

@@ -25,10 +25,10 @@ use crate::support::{PATIENCE, wait_until};
 type Res = Result<(), BoxError>;
 
 /// The line of a [`Safe`] in the first format of `export`.
-const RECORDED: &str = include_str!("../exports/1.jsonl");
+pub(super) const RECORDED: &str = include_str!("../exports/1.jsonl");
 
 /// Runs a command in the folder of the sandbox. Returns its output, or its error.
-fn eval(sandbox: &Sandbox, node: &str, line: &str) -> Result<String, String> {
+pub(super) fn eval(sandbox: &Sandbox, node: &str, line: &str) -> Result<String, String> {
     let mut command = sandbox.command(PROGRAM);
     command
         .current_dir(sandbox.path(""))
@@ -40,17 +40,22 @@ fn eval(sandbox: &Sandbox, node: &str, line: &str) -> Result<String, String> {
     }
 }
 
-fn import(sandbox: &Sandbox, node: &str, lines: &str, option: &str) -> Result<String, String> {
+pub(super) fn import(
+    sandbox: &Sandbox,
+    node: &str,
+    lines: &str,
+    option: &str,
+) -> Result<String, String> {
     fs::write(sandbox.path("in.jsonl"), lines).expect("a file");
     eval(sandbox, node, &format!("import in.jsonl {option}"))
 }
 
-fn player(key: &str, points: usize) -> String {
+pub(super) fn player(key: &str, points: usize) -> String {
     format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":{points}}}}}\n")
 }
 
 /// The servers of an export by their keys, without their versions. No key is there twice.
-fn servers(lines: &str) -> BTreeMap<String, Value> {
+pub(super) fn servers(lines: &str) -> BTreeMap<String, Value> {
     let mut servers = BTreeMap::new();
     for line in lines.lines() {
         let mut server: Value = serde_json::from_str(line).expect("it is JSON");
@@ -232,10 +237,10 @@ fn an_import_reads_standard_input_unless_that_has_the_commands() {
 }
 
 /// A server of another program, with what JSON has no form for.
-struct Safe;
+pub(super) struct Safe;
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-struct Contents {
+pub(super) struct Contents {
     boxes: BTreeMap<i32, Bytes>,
     notes: BTreeMap<String, String>,
     rate: f32,
@@ -244,7 +249,7 @@ struct Contents {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Call {
+pub(super) enum Call {
     Put(Contents, ReplyTo<()>),
     Show(ReplyTo<Contents>),
     Open,
@@ -281,7 +286,7 @@ impl GenServer for Safe {
 }
 
 /// Starts nodes of a program on the library, in this process. Shells of the sandbox find them.
-async fn program<const N: usize>(
+pub(super) async fn program<const N: usize>(
     sandbox: &Sandbox,
     names: [&str; N],
     build: impl Fn(&str, NodeBuilder) -> NodeBuilder,

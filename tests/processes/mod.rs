@@ -22,6 +22,7 @@ mod founding;
 mod frontends;
 mod guardian;
 mod ids;
+mod incomplete_exports;
 mod installed;
 mod late_deletes;
 mod leaving;

@@ -19,6 +19,8 @@ pub(crate) const ID: &str = "--id";
 pub(crate) const AFTER: &str = "--after";
 /// The option that lets an import overwrite servers.
 pub(crate) const REPLACE: &str = "--replace";
+/// The option that lets an import accept an incomplete export.
+pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
 
 /// A command of the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,6 +99,8 @@ pub(crate) enum Command {
         file: String,
         /// Whether servers that exist are overwritten.
         replaces: bool,
+        /// Whether an incomplete export is accepted.
+        allows_incomplete: bool,
     },
     /// Vouch that nodes are gone for good.
     Forget {
@@ -287,18 +291,7 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             })
         }
         (Verb::Export, [file]) if !is_option(file) => Some(Command::Export { file: text(file) }),
-        (Verb::Import, [file]) if !is_option(file) => Some(Command::Import {
-            file: text(file),
-            replaces: false,
-        }),
-        (Verb::Import, [file, option] | [option, file])
-            if option.text == REPLACE && !is_option(file) =>
-        {
-            Some(Command::Import {
-                file: text(file),
-                replaces: true,
-            })
-        }
+        (Verb::Import, _) => import(arguments),
         (Verb::Forget, [_, ..]) => Some(Command::Forget {
             nodes: arguments.iter().map(text).collect(),
         }),
@@ -328,7 +321,6 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             | Verb::Kill
             | Verb::DeletePlayer
             | Verb::Export
-            | Verb::Import
             | Verb::Forget
             | Verb::AcceptLoss
             | Verb::WaitSafe
@@ -343,6 +335,19 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
 
 fn is_option(word: &Word) -> bool {
     word.bare && word.text.starts_with("--")
+}
+
+/// Reads the arguments of `import`: one file, and options in any order.
+fn import(arguments: &[Word]) -> Option<Command> {
+    let (options, files): (Vec<&Word>, Vec<&Word>) = arguments.iter().partition(|it| is_option(it));
+    let has = |option| options.iter().any(|word| word.text == option);
+    let is_known = |word: &&Word| [REPLACE, ALLOW_INCOMPLETE].contains(&&*word.text);
+    let [file] = files[..] else { return None };
+    options.iter().all(is_known).then(|| Command::Import {
+        file: file.text.clone(),
+        replaces: has(REPLACE),
+        allows_incomplete: has(ALLOW_INCOMPLETE),
+    })
 }
 
 /// The list of players from `[BEGINNING] [--after NAME]`.

@@ -1,6 +1,6 @@
 //! Finds the completions for the Tab key. The functions are pure.
 
-use crate::command::{AFTER, ID, REPLACE};
+use crate::command::{AFTER, ALLOW_INCOMPLETE, ID, REPLACE};
 use crate::verb::Verb;
 
 /// How many candidates are offered at most.
@@ -85,7 +85,11 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
         (Verb::RewardPlayer, [_, _]) | (Verb::DeletePlayer, [_]) => {
             Candidates::Words(vec![ID.to_owned()])
         }
-        (Verb::Import, [_]) => Candidates::Words(vec![REPLACE.to_owned()]),
+        (Verb::Import, [_, ..]) => {
+            let options = [REPLACE, ALLOW_INCOMPLETE].into_iter();
+            let unused = options.filter(|option| !before.contains(option));
+            Candidates::Words(unused.map(str::to_owned).collect())
+        }
         (Verb::Forget, _) | (Verb::Drill, []) => Candidates::Members,
         (Verb::Help, []) => Candidates::Words(verbs()),
         (

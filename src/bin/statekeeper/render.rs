@@ -302,7 +302,7 @@ fn list(nodes: &[NodeName]) -> String {
 }
 
 /// Escapes characters that would end the line, control the terminal, change the direction of the text, or make a name look like another.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     if !text.chars().any(is_escaped) {
         return text.to_owned();
     }

@@ -346,13 +346,23 @@ async fn outcome(place: &Place, line: &str, typed: Typed) -> Outcome {
     // The node may belong to another program, whose commands know no byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = place.ask(Question::Run { line, person }).await;
-    if !matches!(&answer, Err(error) if error == FOR_THE_SHELL) {
+    // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to know the option.
+    let is_import = matches!(command, Ok(Some(Command::Import { .. })));
+    let is_for_shell = |error: &String| {
+        error == FOR_THE_SHELL || is_import && error.contains("usage: import FILE [--replace]")
+    };
+    if !answer.as_ref().is_err_and(is_for_shell) {
         return Outcome { answer, last };
     }
     let answer = match command {
         Ok(Some(Command::Export { file })) => transfer::export(place, &file).await,
-        Ok(Some(Command::Import { file, replaces })) => {
-            transfer::import(place, &file, replaces, typed == Typed::AsArgument).await
+        Ok(Some(Command::Import {
+            file,
+            replaces,
+            allows_incomplete,
+        })) => {
+            let is_input_free = typed == Typed::AsArgument;
+            transfer::import(place, &file, replaces, allows_incomplete, is_input_free).await
         }
         Err(failure) => Err(render::error(&failure)),
         Ok(_) => answer,

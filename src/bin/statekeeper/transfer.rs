@@ -5,7 +5,9 @@ mod export;
 mod files;
 mod import;
 mod line;
+mod marks;
 mod orders;
+mod output;
 
 pub(crate) use export::export;
 pub(crate) use import::import;

@@ -236,7 +236,7 @@ impl Verb {
                 erlang: "import(\"players.jsonl\").",
                 example: "import players.jsonl",
                 about: "reads what 'export' has written",
-                details: "Creates the servers of a file that 'export' has written, in this cluster or another one. A server that exists stays as it is; with --replace it gets the state and the timers of the file.",
+                details: "Creates the servers of a file that 'export' has written, in this cluster or another one. A server that exists stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
             },
             Self::Forget => Entry {
                 name: "forget",

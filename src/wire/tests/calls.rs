@@ -126,7 +126,20 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     });
     let why = || "why".to_owned();
     let orders = [
-        ("Export", Order::Export { from: next }),
+        (
+            "Export",
+            Order::Export {
+                from: next,
+                allows_incomplete: false,
+            },
+        ),
+        (
+            "Export, incomplete allowed",
+            Order::Export {
+                from: next,
+                allows_incomplete: true,
+            },
+        ),
         (
             "Import",
             Order::Import {
@@ -136,7 +149,22 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ),
     ];
     let replies = [
-        ("Exported", Reply::Exported { servers, next }),
+        (
+            "Exported",
+            Reply::Exported {
+                servers,
+                next,
+                missing: Vec::new(),
+            },
+        ),
+        (
+            "Exported, incomplete",
+            Reply::Exported {
+                servers: Vec::new(),
+                next,
+                missing: vec!["a@h".to_owned()],
+            },
+        ),
         (
             "Imported",
             Reply::Imported(vec![

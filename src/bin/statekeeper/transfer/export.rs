@@ -1,20 +1,22 @@
 //! `export`: writes all servers of the cluster into a file. The file gets its name when it is whole and on disk, so no export that broke
-//! off can be taken for a backup.
+//! off can be taken for a backup. While nodes are missing, the file is written all the same, and its end mark names them.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use statekeeper::door::Answer;
-use statekeeper::transfer::{Order, Reply, Saved};
+use statekeeper::transfer::{Order, Reply};
 use tempfile::NamedTempFile;
 
 use super::files::{STANDARD, aside, path};
-use super::line;
+use super::marks::End;
 use super::orders::{Orders, unexpected};
+use super::output::Output;
 use crate::place::Place;
-use crate::render;
 use crate::syntax::quoted;
+use crate::{render, usage};
 
 /// A file beside the wanted one. It is removed when this is dropped.
 struct Begun {
@@ -24,23 +26,28 @@ struct Begun {
 
 /// Carries the command out.
 pub(crate) async fn export(place: &Place, file: &str) -> Answer {
-    if file == STANDARD {
-        let written = write_all(place, io::stdout()).await;
-        return written
-            .map(|_| Vec::new())
-            .map_err(|reason| render::error(&format!("the export is not whole: {reason}")));
+    let (end, to) = if file == STANDARD {
+        let end = write_all(place, io::stdout()).await;
+        let end = end.map_err(|reason| format!("the export is not whole: {reason}"));
+        (end, "standard output".to_owned())
+    } else {
+        let end = write_file(place, path(file)).await;
+        let end = end.map_err(|reason| format!("{file} was not written: {reason}"));
+        (end, quoted(file))
+    };
+    let end = end.map_err(|reason| render::error(&reason))?;
+    let done = format!("exported {} to {to}", render::servers(end.count));
+    if !end.missing.is_empty() {
+        return Err(render::error(&format!(
+            "{done}, but the export is incomplete: these nodes are missing: {}; start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
+            end.names(),
+            usage::program()
+        )));
     }
-    match write_file(place, path(file)).await {
-        Ok(count) => Ok(vec![format!(
-            "exported {} to {}",
-            render::servers(count),
-            quoted(file)
-        )]),
-        Err(reason) => Err(render::error(&format!("{file} was not written: {reason}"))),
-    }
+    Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(place: &Place, wanted: PathBuf) -> Result<u64, String> {
+async fn write_file(place: &Place, wanted: PathBuf) -> Result<End, String> {
     // This task makes and keeps it, so that a signal removes the file at once, also in the middle of a write.
     let begun = Begun::new(wanted)?;
     let file = begun
@@ -48,19 +55,31 @@ async fn write_file(place: &Place, wanted: PathBuf) -> Result<u64, String> {
         .as_file()
         .try_clone()
         .map_err(|error| error.to_string())?;
-    let count = write_all(place, file).await?;
+    let end = write_all(place, file).await?;
     aside(|| begun.finish())
         .await
         .map_err(|error| error.to_string())?;
-    Ok(count)
+    Ok(end)
 }
 
-/// Returns how many servers there were.
-async fn write_all<W: Write + Send + 'static>(place: &Place, mut to: W) -> Result<u64, String> {
-    let (mut orders, mut from, mut count) = (Orders::new(place), None, 0);
+/// Returns the end mark that it has written.
+async fn write_all<W: Write + Send + 'static>(place: &Place, to: W) -> Result<End, String> {
+    let (mut orders, mut output) = (Orders::new(place), Output::new(to));
+    let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
-        let (servers, next) = match orders.give(&Order::Export { from }).await? {
-            Reply::Exported { servers, next } => (servers, next),
+        let order = Order::Export {
+            from,
+            allows_incomplete: true,
+        };
+        let (servers, next) = match orders.give(&order).await? {
+            Reply::Exported {
+                servers,
+                next,
+                missing,
+            } => {
+                all_missing.extend(missing);
+                (servers, next)
+            }
             Reply::Later(reason) => {
                 orders.pause(reason).await?;
                 continue;
@@ -68,23 +87,16 @@ async fn write_all<W: Write + Send + 'static>(place: &Place, mut to: W) -> Resul
             Reply::Imported(_) => return Err(unexpected()),
         };
         orders.went_on();
-        count += servers.len() as u64;
-        to = aside(move || write(servers, &mut to).map(|()| to)).await?;
+        output = aside(move || {
+            servers.into_iter().try_for_each(|it| output.push(it))?;
+            output.flush().map(|()| output)
+        })
+        .await?;
         from = next;
         if from.is_none() {
-            return Ok(count);
+            return aside(move || output.finish(all_missing)).await;
         }
     }
-}
-
-fn write(servers: Vec<Saved>, to: &mut impl Write) -> Result<(), String> {
-    let mut lines = Vec::new();
-    for server in servers {
-        line::write(server, &mut lines)?;
-    }
-    to.write_all(&lines)
-        .and_then(|()| to.flush())
-        .map_err(|error| error.to_string())
 }
 
 impl Begun {

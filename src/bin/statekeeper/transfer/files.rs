@@ -1,6 +1,9 @@
-//! The files of `export` and `import`: how they are named, and where the work on them runs.
+//! The files of `export` and `import`: how they are named, where the work on them runs, and how to warn about them.
 
+use std::io::{self, Write};
 use std::path::PathBuf;
+
+use crate::render::one_line;
 
 /// The name that stands for standard output, or standard input.
 pub(super) const STANDARD: &str = "-";
@@ -12,6 +15,11 @@ pub(super) fn path(name: &str) -> PathBuf {
         (Ok(rest), Some(home)) => home.join(rest),
         _ => path,
     }
+}
+
+/// Writes a warning to standard error, since scripts read the answer on standard output.
+pub(super) fn warn(text: &str) {
+    let _ = writeln!(io::stderr(), "warning: {}", one_line(text));
 }
 
 /// Runs work that may block on another thread.

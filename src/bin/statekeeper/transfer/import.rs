@@ -1,16 +1,20 @@
 //! `import`: gives the servers of a file to the cluster. A bad line does not keep the others out. Servers that exist are left alone, so an
 //! import that broke off is simply made again.
+//!
+//! A regular file is checked for completeness before anything is imported. A pipe can only be checked at its end.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::PathBuf;
 
 use statekeeper::door::Answer;
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Imported, Order, Reply, SERVERS_MAX, Saved};
 
-use super::files::{STANDARD, aside, path};
+use super::files::{STANDARD, aside, path, warn};
 use super::line;
+use super::marks::Check;
 use super::orders::{Orders, unexpected};
+use crate::command::ALLOW_INCOMPLETE;
 use crate::place::Place;
 use crate::render;
 
@@ -46,6 +50,7 @@ struct Tally {
 struct Lines {
     file: BufReader<File>,
     last: Number,
+    check: Check,
 }
 
 /// Carries the command out. `is_input_free`: the shell takes no commands from standard input.
@@ -53,6 +58,7 @@ pub(crate) async fn import(
     place: &Place,
     file: &str,
     replaces: bool,
+    allows_incomplete: bool,
     is_input_free: bool,
 ) -> Answer {
     let path = match file {
@@ -64,21 +70,52 @@ pub(crate) async fn import(
         }
         name => path(name),
     };
-    let lines = aside(|| Lines::open(path)).await;
-    let lines = lines.map_err(|error| {
+    let opened = aside(move || {
+        let mut lines = Lines::open(path)?;
+        let gap = if allows_incomplete {
+            None
+        } else {
+            lines.gap_ahead()?
+        };
+        io::Result::Ok((lines, gap))
+    });
+    let (lines, gap) = opened.await.map_err(|error| {
         render::error(&format!(
             "nothing was imported, {file} cannot be read: {error}"
         ))
     })?;
+    let name = if file == STANDARD {
+        "standard input"
+    } else {
+        file
+    };
+    if let Some(gap) = gap {
+        return Err(render::error(&format!(
+            "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
+        )));
+    }
     let mut tally = Tally::default();
     let ended = take_all(Orders::new(place), lines, replaces, &mut tally).await;
     let done = tally.done(replaces);
-    match ended {
-        Ok(()) if tally.refused == 0 => Ok(vec![done]),
-        Ok(()) => Err(render::error(&format!("{done}; {}", tally.not_done()))),
-        Err(reason) => Err(render::error(&format!(
+    let check = ended.map_err(|reason| {
+        render::error(&format!(
             "the import has broken off: {reason}; so far {done}, and some more may have arrived; mend that, and the same command does the rest"
-        ))),
+        ))
+    })?;
+    let mut errors = Vec::from_iter((tally.refused > 0).then(|| tally.not_done()));
+    match check.gap() {
+        Some(gap) if allows_incomplete => warn(&format!("{name} is incomplete: {gap}")),
+        Some(gap) => errors.push(format!(
+            "{name} is incomplete: {gap}; import a complete export to get the rest, or add {ALLOW_INCOMPLETE} to accept such input"
+        )),
+        None if check.is_empty() => warn(&format!(
+            "{name} is empty; unless the cluster had no actors, its export has failed, so export it again"
+        )),
+        None => {}
+    }
+    match errors.is_empty() {
+        true => Ok(vec![done]),
+        false => Err(render::error(&format!("{done}; {}", errors.join("; ")))),
     }
 }
 
@@ -87,13 +124,13 @@ async fn take_all(
     mut lines: Lines,
     replaces: bool,
     tally: &mut Tally,
-) -> Result<(), String> {
+) -> Result<Check, String> {
     loop {
         let read;
         (read, lines) = aside(move || (lines.next_ones(), lines)).await;
         let read = read?;
         if read.is_empty() {
-            return Ok(());
+            return Ok(lines.check);
         }
         let mut open = Vec::new();
         for (number, server) in read {
@@ -148,29 +185,60 @@ impl Lines {
         let mut file = BufReader::new(File::open(path)?);
         // A folder can be opened, but not read.
         file.fill_buf()?;
-        Ok(Self { file, last: 0 })
+        Ok(Self {
+            file,
+            last: 0,
+            check: Check::default(),
+        })
+    }
+
+    /// Reads a regular file to its end, rewinds it, and returns why it is incomplete. None for a pipe.
+    fn gap_ahead(&mut self) -> io::Result<Option<String>> {
+        if !self.file.get_ref().metadata()?.is_file() {
+            return Ok(None);
+        }
+        let (start, mut text) = (self.file.stream_position()?, Vec::new());
+        let gap = loop {
+            match self.next_line(&mut text) {
+                Ok(true) => {}
+                Ok(false) => break self.check.gap(),
+                // The import stops at the same line, and reports it.
+                Err(_) => break None,
+            }
+        };
+        self.file.seek(io::SeekFrom::Start(start))?;
+        (self.last, self.check) = (0, Check::default());
+        Ok(gap)
+    }
+
+    /// Replaces `text` by the next line. Returns false at the end of the file.
+    fn next_line(&mut self, text: &mut Vec<u8>) -> Result<bool, String> {
+        text.clear();
+        self.last += 1;
+        match (&mut self.file)
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', text)
+        {
+            Ok(0) => Ok(false),
+            Ok(len) if (len as u64) < LINE_BYTES_MAX => {
+                match line::trimmed(text) {
+                    [] => {}
+                    line => self.check.add(line),
+                }
+                Ok(true)
+            }
+            Ok(_) => Err(format!(
+                "line {} is longer than any server; remove it",
+                self.last
+            )),
+            Err(error) => Err(format!("line {} cannot be read: {error}", self.last)),
+        }
     }
 
     /// The lines for one order. Empty at the end of the file.
     fn next_ones(&mut self) -> Result<Vec<Line>, String> {
         let (mut read, mut bytes, mut text) = (Vec::new(), 0, Vec::new());
-        while read.len() < SERVERS_MAX && bytes < ORDER_BYTES {
-            text.clear();
-            self.last += 1;
-            match (&mut self.file)
-                .take(LINE_BYTES_MAX)
-                .read_until(b'\n', &mut text)
-            {
-                Ok(0) => break,
-                Ok(len) if (len as u64) < LINE_BYTES_MAX => {}
-                Ok(_) => {
-                    return Err(format!(
-                        "line {} is longer than any server; remove it",
-                        self.last
-                    ));
-                }
-                Err(error) => return Err(format!("line {} cannot be read: {error}", self.last)),
-            }
+        while read.len() < SERVERS_MAX && bytes < ORDER_BYTES && self.next_line(&mut text)? {
             if let Some(server) = line::read(&text).transpose() {
                 bytes += server.as_ref().map_or(0, |it| it.content.weight());
                 read.push((self.last, server));

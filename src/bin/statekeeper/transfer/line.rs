@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::Version;
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Content, Saved, SavedTimer};
 
+use super::marks::Marks;
 use crate::http::json;
 
 /// Windows begins some files with this.
@@ -21,17 +22,26 @@ const REASON_MAX: usize = 200;
 /// An unknown field is an error: it may be misspelt, or have something that a later release must not lose.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+struct Line<V> {
     #[serde(rename = "type")]
     server: String,
     key: String,
     #[serde(default)]
-    version: Version,
+    version: V,
     #[serde(default)]
     timers: Vec<Timer>,
     #[serde(default, skip_serializing_if = "is_zero")]
     state_version: u32,
     state: Value,
+}
+
+/// The field `version` as an export writes it.
+#[derive(Serialize)]
+struct Marked {
+    #[serde(flatten)]
+    version: Version,
+    #[serde(flatten)]
+    marks: Marks,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,7 +59,7 @@ struct Timer {
 }
 
 /// Appends the line of a server, with its end.
-pub(super) fn write(saved: Saved, to: &mut Vec<u8>) -> Result<(), String> {
+pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), String> {
     let Saved {
         server,
         key,
@@ -83,19 +93,22 @@ pub(super) fn write(saved: Saved, to: &mut Vec<u8>) -> Result<(), String> {
         state: value(&content.state)?,
         server,
         key,
-        version,
+        version: Marked { version, marks },
     };
     serde_json::to_writer(&mut *to, &line).map_err(|error| error.to_string())?;
     to.push(b'\n');
     Ok(())
 }
 
+/// A line without a byte-order mark and the white space around it.
+pub(super) fn trimmed(text: &[u8]) -> &[u8] {
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+    text.trim_ascii()
+}
+
 /// Reads a line. None if it is empty.
 pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
-    let text = text
-        .strip_prefix(BYTE_ORDER_MARK)
-        .unwrap_or(text)
-        .trim_ascii();
+    let text = trimmed(text);
     if text.is_empty() {
         return Ok(None);
     }
@@ -195,7 +208,7 @@ mod tests {
                 let saved = read(line.as_bytes())
                     .expect("it is read")
                     .expect("a server");
-                write(saved, &mut again).expect("it is written");
+                write(saved, Marks::default(), &mut again).expect("it is written");
             }
             assert_eq!(String::from_utf8_lossy(&again), text);
         }
