@@ -374,8 +374,9 @@ fn with(nodes: &[NodeName]) -> String {
     }
 }
 
+/// The whole names, since nodes on different hosts often share a short one.
 fn names(nodes: &[NodeName]) -> String {
-    let names: Vec<&str> = nodes.iter().map(NodeName::short).collect();
+    let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     names.join(", ")
 }
 
@@ -391,4 +392,26 @@ pub struct Crash {
     pub node: String,
     /// The panic's message, and where in the source it came from; or that the processes ended.
     pub reason: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_tells_nodes_of_one_short_name_apart() {
+        let nodes = || vec![NodeName::new("app@h2")];
+        let (name, running) = ("app".to_owned(), nodes());
+        for text in [
+            DiskError::NoDisk(nodes()).to_string(),
+            DiskError::GivenUp(nodes()).to_string(),
+            CallError::OtherCookie(nodes()).to_string(),
+            CallError::PossibleLoss(nodes()).to_string(),
+            CallError::Suspended(nodes()).to_string(),
+            AttachError::Ambiguous { name, running }.to_string(),
+            others(&nodes()),
+        ] {
+            assert!(text.contains("app@h2"), "{text}");
+        }
+    }
 }

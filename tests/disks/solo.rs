@@ -108,7 +108,7 @@ async fn a_solo_node_without_a_disk_has_no_files_and_no_sure_answers() -> Res {
     let node = Node::builder(config("solo", data.path())).register(Counter);
     let node = node.solo().start().await?;
     let sure = add(&server::<Counter>(&node, "0").sure(), 1).await;
-    assert!(matches!(sure, Err(CallError::Failed(why)) if why.contains("no disk on solo;")));
+    assert!(matches!(sure, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     node.leave().await?;
     assert_eq!(fs::read_dir(data.path())?.count(), 0);

@@ -248,7 +248,8 @@ fn nodes_can_refuse_to_go_on_after_a_loss() {
         cluster.wait_state(name, "refusing, 'accept_loss' goes on");
         let refused = cluster.node(name).reward(&kept, 1);
         assert!(
-            refused.starts_with("error: refused, something may be lost with a, b"),
+            refused.starts_with("error: refused, something may be lost with a@")
+                && refused.contains(", b@"),
             "{refused}"
         );
     }

@@ -161,7 +161,11 @@ fn nodes_that_wait_for_one_with_another_cookie_say_so() {
     let c = cluster.add_as(spec("c").option("--cookie-file", text(&other)));
     let mut nodes = cluster.add_all([spec("a"), spec("b")]);
     nodes.push(c);
-    for (node, others) in nodes.iter().zip(["c", "c", "a, b"]) {
+    let view = nodes[0].lines("view");
+    let host = view.iter().find_map(|it| it.strip_prefix("members: a@"));
+    let host = host.and_then(|it| it.split(' ').next()).expect("a host");
+    for (node, others) in nodes.iter().zip(["c@", "c@", "a@, b@"]) {
+        let others = others.replace('@', &format!("@{host}"));
         let expected = format!(
             "error: suspended: another cookie is in use on {others}; start all nodes with the same cookie file"
         );
