@@ -13,7 +13,7 @@ use crate::protocol::PARTS;
 use crate::protocol::engine::{ListedBackup, Page, Selection};
 use crate::protocol::types::{Key, KeyRef, Kind};
 use crate::transfer::{
-    self, CONTENT_BYTES_MAX, Content, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
+    self, CONTENT_BYTES_MAX, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
 };
 
 use super::Node;
@@ -141,27 +141,11 @@ fn checked(reply: Reply, allows_incomplete: bool) -> Result<Reply, String> {
 }
 
 fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, String> {
-    let ListedBackup {
-        key,
-        gen_,
-        ver,
-        data,
-    } = backup;
-    let server = match types.get(&key.kind()) {
-        Some(name) => (*name).to_owned(),
-        None => format!("#{:08x}", key.kind().0),
+    let version = call::Version {
+        generation: backup.gen_.0,
+        number: backup.ver,
     };
-    let content = Content::of_backup(data)
-        .map_err(|reason| format!("the backup of {server} '{}' cannot be read: {reason}; export on a node of the latest release", key.name()))?;
-    Ok(Saved {
-        server,
-        key: key.name().to_owned(),
-        version: call::Version {
-            generation: gen_.0,
-            number: *ver,
-        },
-        content,
-    })
+    Saved::of_backup(&backup.key, version, &backup.data, types)
 }
 
 /// The kind of a type by its name, or by what [`saved`] has put in its place.

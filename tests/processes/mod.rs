@@ -41,6 +41,7 @@ mod service_names;
 mod services;
 mod signals;
 mod starting;
+mod stopped_stores;
 mod strangers;
 mod tasks;
 mod terminal;

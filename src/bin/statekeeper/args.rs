@@ -39,7 +39,7 @@ pub(crate) struct Args {
     /// The node's name: NAME or NAME@HOST; HOST defaults to this machine's short host name
     #[arg(
         value_name = "NODE_NAME",
-        required_unless_present_any = ["cluster", "remsh", "eval"],
+        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores"],
         conflicts_with_all = ["cluster", "remsh"]
     )]
     pub(crate) name: Option<String>,
@@ -52,6 +52,11 @@ pub(crate) struct Args {
     /// With --remsh: carry out one command there, print its answer, and end; with 0 if it succeeded
     #[arg(long, value_name = "COMMAND")]
     pub(crate) eval: Option<String>,
+
+    /// Write an export of the stores of stopped nodes to standard output, instead of starting a node. Each DIR is a data directory, a
+    /// NAME.disk in it, or one directory of records. No file is changed
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["name", "cluster", "remsh", "eval"])]
+    pub(crate) export_stores: Vec<PathBuf>,
 
     /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's shell; leaving
     /// the shell ends them all
@@ -382,7 +387,8 @@ impl Args {
         let line = line.into_iter().map(pasted::argument);
         let args = Self::from_arg_matches_mut(&mut definition().try_get_matches_from(line)?)?;
         let is_node = args.name.is_some() || args.cluster.is_some() || args.remsh.is_some();
-        if args.task.is_some() && (is_node || args.eval.is_some()) {
+        if args.task.is_some() && (is_node || args.eval.is_some() || !args.export_stores.is_empty())
+        {
             let why = "a command such as 'status' comes first, and starts no node";
             return Err(definition().error(ErrorKind::ArgumentConflict, why));
         }
@@ -649,6 +655,9 @@ mod tests {
             "a --eval view",
             "a --remsh b",
             "a status",
+            "--export-stores",
+            "a --export-stores x",
+            "--export-stores x --remsh a",
             "--remsh a status b",
             "--cluster 3 replay x",
         ] {

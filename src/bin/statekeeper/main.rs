@@ -126,6 +126,9 @@ fn main() -> ExitCode {
     if let Some(task) = &args.task {
         return task::run(task, args.data.as_deref());
     }
+    if !args.export_stores.is_empty() {
+        return task::export_stores(&args.export_stores);
+    }
     if args.remsh.is_none() {
         allocator::reclaim();
     }

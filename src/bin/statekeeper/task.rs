@@ -1,8 +1,8 @@
-//! What the program does without starting a node: `help`, `status`, `completions`, `replay`.
+//! What the program does without starting a node: `help`, `status`, `completions`, `replay`, `--export-stores`.
 
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::args::{self, Task};
 use crate::players::Player;
 use crate::shell::complain;
 use crate::verb::Verb;
-use crate::{render, shell, usage};
+use crate::{render, shell, transfer, usage};
 
 /// How long a node may take to tell its status.
 const STATUS_MAX: Duration = Duration::from_secs(6);
@@ -57,6 +57,11 @@ pub(crate) fn run(task: &Task, data: Option<&Path>) -> ExitCode {
             }
         }
     }
+}
+
+/// Exports the stores of stopped nodes.
+pub(crate) fn export_stores(paths: &[PathBuf]) -> ExitCode {
+    transfer::export_stores(paths).map_or_else(|why| failed(&why), |()| ExitCode::SUCCESS)
 }
 
 fn failed(why: &impl ToString) -> ExitCode {

@@ -9,10 +9,11 @@ pub(crate) const BAD_ARGUMENTS: u8 = 65;
 const PROGRAM: &str = "STATEKEEPER_PROGRAM";
 
 /// The ways to call the program.
-pub(crate) const USAGES: [&str; 7] = [
+pub(crate) const USAGES: [&str; 8] = [
     "NODE_NAME [OPTIONS]",
     "--cluster N [OPTIONS]",
     "--remsh NODE_NAME [--eval COMMAND]",
+    "--export-stores DIR...",
     "status [NODE_NAME]",
     "replay FILE",
     "completions SHELL",

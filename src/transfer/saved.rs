@@ -1,0 +1,106 @@
+//! An actor outside of its cluster, and how a backup becomes one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::call::Version;
+use crate::encoding;
+use crate::protocol::blob::Blob;
+use crate::protocol::snapshot::{self, Snapshot};
+use crate::protocol::types::{Key, Kind};
+
+/// One server, outside of its cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Saved {
+    /// The name of its type. If no member hosts the type, this is `#` and the hash of that name.
+    pub server: String,
+    /// Its key.
+    pub key: String,
+    /// The version that it had. An import does not read this.
+    pub version: Version,
+    /// What it had.
+    pub content: Content,
+}
+
+/// What a server takes along. Its memory of requests stays behind.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Content {
+    /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
+    pub state_version: u32,
+    /// The state, in MessagePack.
+    pub state: Blob,
+    /// The next one first.
+    pub timers: Vec<SavedTimer>,
+}
+
+/// A timer of a [`Content`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedTimer {
+    /// Empty for the timer of `send_after`.
+    pub name: String,
+    /// When it rings next, since 1970.
+    pub due_ms: u64,
+    /// The time between two rounds. 0 if it rings once.
+    pub every_ms: u64,
+    /// Its call, in MessagePack.
+    pub call: Blob,
+}
+
+impl Saved {
+    /// Decodes the backup of an actor that has a state. `types` has the names of the known types.
+    pub(crate) fn of_backup(
+        key: &Key,
+        version: Version,
+        backup: &[u8],
+        types: &BTreeMap<Kind, &str>,
+    ) -> Result<Self, String> {
+        let server = match types.get(&key.kind()) {
+            Some(name) => (*name).to_owned(),
+            None => format!("#{:08x}", key.kind().0),
+        };
+        let content = Content::of_backup(backup)
+            .map_err(|reason| format!("the backup of {server} '{}' cannot be read: {reason}; export with the latest release", key.name()))?;
+        Ok(Self {
+            server,
+            key: key.name().to_owned(),
+            version,
+            content,
+        })
+    }
+}
+
+impl Content {
+    /// Decodes the backup of a server that has a state.
+    pub(crate) fn of_backup(backup: &[u8]) -> Result<Self, String> {
+        let Snapshot { content, named, .. } = Snapshot::decode(backup)?;
+        let (unnamed, state) = match content {
+            snapshot::Content::Nothing => return Err("it has no state".to_owned()),
+            snapshot::Content::State(state) => (None, state),
+            snapshot::Content::Timed(timer, state) => (Some(timer), state),
+        };
+        let saved = |timer: snapshot::Timer| SavedTimer {
+            name: timer.name.to_string(),
+            due_ms: timer.time(),
+            every_ms: timer.every,
+            call: timer.call,
+        };
+        let mut timers: Vec<SavedTimer> = named.into_iter().chain(unnamed).map(saved).collect();
+        timers.sort_by_key(|timer| timer.due_ms);
+        let (state_version, state) = encoding::split_state(&state)?;
+        Ok(Self {
+            state_version,
+            state: state.into(),
+            timers,
+        })
+    }
+
+    /// About how many bytes it has.
+    pub fn weight(&self) -> usize {
+        let of_timers = self
+            .timers
+            .iter()
+            .map(|it| it.name.len() + it.call.len() + 32);
+        self.state.len() + of_timers.sum::<usize>()
+    }
+}

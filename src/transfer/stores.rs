@@ -1,0 +1,258 @@
+//! Merges the stores of stopped nodes into one export. It only reads files.
+//!
+//! ```text
+//!   first pass:   each store ─▶ its last entry of each key ─▶ the newest copy of all stores, by generation and version
+//!   second pass:  each store ─▶ the entries that have won ─▶ the caller
+//! ```
+//! A removal says that a record has moved to another node, so it cancels entries of its own store only. A deletion is a tombstone, which
+//! wins like any version and is not exported. Memory holds the keys, but no states.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::call::Version;
+use crate::disk::{self, Entry};
+use crate::protocol::disks::{Note, Seat};
+use crate::protocol::snapshot::is_blank;
+use crate::protocol::types::{FolderId, Key, KeyRef, Kind};
+
+use super::saved::Saved;
+
+/// The stores of one cluster after the first pass.
+#[derive(Debug)]
+pub struct Merge {
+    stores: Vec<Store>,
+    newest: BTreeMap<Key, Candidate>,
+}
+
+/// One directory of records.
+#[derive(Debug)]
+pub struct Store {
+    /// Where it is.
+    pub dir: PathBuf,
+    /// How many keys it has a record of, tombstones included.
+    pub records: usize,
+    /// When it was last written, in milliseconds since 1970.
+    pub written_ms: Option<u64>,
+    /// Whether some entries cannot be read.
+    pub is_damaged: bool,
+    note: Note,
+    /// The id of the `NAME.disk` around it.
+    id: Option<FolderId>,
+}
+
+/// A copy of an actor, and where it is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Candidate {
+    version: Version,
+    is_tombstone: bool,
+    store: usize,
+    /// The position among the entries of its store.
+    entry: u64,
+}
+
+impl Merge {
+    /// Reads all stores in these paths. Each is a data directory, a `NAME.disk`, or a directory of records.
+    ///
+    /// # Errors
+    /// A text for the user: a path has no store, a node runs, a store cannot be read, or the stores are of different clusters.
+    pub fn read(paths: &[PathBuf]) -> Result<Self, String> {
+        let mut dirs = BTreeSet::new();
+        for path in paths {
+            let found = disk::find_stores(path).map_err(advice)?;
+            if found.is_empty() {
+                return Err(format!(
+                    "{} has no store; name a data directory, a NAME.disk in it, or a directory with *.records files",
+                    path.display()
+                ));
+            }
+            dirs.extend(found);
+        }
+        let mut merge = Self {
+            stores: Vec::new(),
+            newest: BTreeMap::new(),
+        };
+        for dir in dirs {
+            merge.add(dir).map_err(advice)?;
+        }
+        merge.check_cluster().map(|()| merge)
+    }
+
+    /// The stores, in the order of their paths.
+    pub fn stores(&self) -> &[Store] {
+        &self.stores
+    }
+
+    /// The stores that were not purged since the last tombstone GC. They may revive deleted actors.
+    pub fn outdated(&self) -> impl Iterator<Item = &Store> {
+        let horizon = self.stores.iter().map(|it| it.note.horizon).max();
+        let stores = self.stores.iter();
+        stores.filter(move |it| it.records > 0 && Some(it.note.purged) < horizon)
+    }
+
+    /// The names of the last members of which no current, undamaged store is here.
+    pub fn absent(&self) -> BTreeSet<String> {
+        let latest = self.latest();
+        let is_here = |seat: &&Seat| {
+            self.stores.iter().any(|it| {
+                let is_current = it.note.epoch >= latest.base && it.note.changes >= seat.changes;
+                it.id == seat.folder && is_current && !it.is_damaged
+            })
+        };
+        let absent = self.members().filter(|seat| !is_here(seat));
+        absent.map(|seat| seat.life.name.to_string()).collect()
+    }
+
+    /// Whether the backups cover the absent members.
+    pub fn is_covered(&self) -> bool {
+        let members = BTreeSet::from_iter(self.members().map(|seat| &seat.life.name));
+        let absent = self.absent().len();
+        absent < members.len() && absent as u64 <= self.latest().backups
+    }
+
+    /// Passes each actor to `take`, once.
+    ///
+    /// # Errors
+    /// The first error of `take`, or a store cannot be read as in the first pass.
+    pub fn export(&self, mut take: impl FnMut(Saved) -> Result<(), String>) -> Result<(), String> {
+        let names = self.stores.iter().flat_map(|it| &it.note.types);
+        let types = names.map(|name| (Kind::of(name), name.as_str())).collect();
+        let off_disk = &self.latest().off_disk;
+        let mut left = self.newest.len();
+        for (index, store) in self.stores.iter().enumerate() {
+            let mut taken = Ok(());
+            let read = read_copies(&store.dir, index, |key, copy| {
+                let is_newest = |(copy, _): &_| self.newest.get(&key) == Some(copy);
+                let Some((copy, data)) = copy.filter(is_newest) else {
+                    return;
+                };
+                left -= 1;
+                if taken.is_ok() && !copy.is_tombstone && !off_disk.contains(&key.kind()) {
+                    taken = Saved::of_backup(&key, copy.version, data, &types).and_then(&mut take);
+                }
+            });
+            taken?;
+            read.map_err(advice)?;
+        }
+        match left {
+            0 => Ok(()),
+            _ => Err("a store changed while it was read, so its node may be running".to_owned()),
+        }
+    }
+
+    fn add(&mut self, dir: PathBuf) -> Result<(), disk::Error> {
+        let mut own = BTreeMap::new();
+        let contents = read_copies(&dir, self.stores.len(), |key, copy| {
+            match copy {
+                Some((copy, _)) => own.insert(key, copy),
+                None => own.remove(&key),
+            };
+        })?;
+        self.stores.push(Store {
+            records: own.len(),
+            written_ms: contents.written_ms,
+            is_damaged: contents.found.is_damaged,
+            note: contents.found.note,
+            id: id_around(&dir),
+            dir,
+        });
+        for (key, copy) in own {
+            let newest = self.newest.entry(key).or_insert(copy);
+            if copy.version > newest.version {
+                *newest = copy;
+            }
+        }
+        Ok(())
+    }
+
+    /// The versions of different clusters cannot be compared.
+    fn check_cluster(&self) -> Result<(), String> {
+        let mut clusters = BTreeMap::<_, Vec<String>>::new();
+        for store in &self.stores {
+            if let Some(mark) = store.note.mark() {
+                let dirs = clusters.entry(mark.cluster).or_default();
+                dirs.push(store.dir.display().to_string());
+            }
+        }
+        if clusters.len() < 2 {
+            return Ok(());
+        }
+        let groups = Vec::from_iter(clusters.values().map(|dirs| dirs.join(" ")));
+        Err(format!(
+            "the stores belong to different clusters; name each of these groups in a command of its own: ({})",
+            groups.join(") and (")
+        ))
+    }
+
+    /// The manifest with the latest view.
+    fn latest(&self) -> &Note {
+        let notes = self.stores.iter().map(|it| &it.note);
+        let latest = notes.max_by_key(|note| (note.epoch, note.base));
+        latest.expect("each path has a store, and there is a path")
+    }
+
+    /// The members with a disk in the latest view, and those before it whose records were not yet re-replicated.
+    fn members(&self) -> impl Iterator<Item = &Seat> {
+        self.latest().seats.iter().filter(|it| it.folder.is_some())
+    }
+}
+
+/// Passes each record of a store to `take`, oldest first, and None for a removal.
+fn read_copies(
+    dir: &Path,
+    store: usize,
+    mut take: impl FnMut(Key, Option<(Candidate, &[u8])>),
+) -> Result<disk::Contents, disk::Error> {
+    let mut position = 0;
+    disk::read_store(dir, |entry| {
+        position += 1;
+        let (kind, name, copy) = match *entry {
+            Entry::Record {
+                kind,
+                name,
+                gen_,
+                ver,
+                data,
+            } => {
+                let copy = Candidate {
+                    version: Version {
+                        generation: gen_.0,
+                        number: ver,
+                    },
+                    is_tombstone: is_blank(data),
+                    store,
+                    entry: position,
+                };
+                (kind, name, Some((copy, data)))
+            }
+            Entry::Removal { kind, name } => (kind, name, None),
+            Entry::Note(_) => return,
+        };
+        // A removal without a valid key is a checksum.
+        if let Some(key) = KeyRef::read(kind, name) {
+            take(key.to_key(), copy);
+        }
+    })
+}
+
+/// The id in the label of the `NAME.disk` that has this store. A manifest knows the members by these ids.
+fn id_around(store: &Path) -> Option<FolderId> {
+    let label = fs::read_to_string(store.join("../folder")).ok()?;
+    let id = label.lines().find_map(|line| line.strip_prefix("id "))?;
+    u64::from_str_radix(id, 16).ok().map(FolderId)
+}
+
+fn advice(error: disk::Error) -> String {
+    match error {
+        disk::Error::Locked(dir) => format!(
+            "a running node uses {}; stop it first, or type 'export' in its shell",
+            dir.display()
+        ),
+        disk::Error::Later { .. } => format!("{error}; export with that release"),
+        _ => format!("{error}; check the path and its permissions, or name only the other stores"),
+    }
+}
