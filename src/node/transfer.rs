@@ -10,7 +10,7 @@ use crate::actors::writer::Writer;
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::PARTS;
-use crate::protocol::engine::{ListedBackup, Page, Selection};
+use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::types::{Key, KeyRef, Kind};
 use crate::transfer::{
     self, CONTENT_BYTES_MAX, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
@@ -59,7 +59,18 @@ impl Node {
                 self.name()
             ));
         }
-        let missing = self.missing_for(&page);
+        let missing = view.missing_nodes();
+        let missing = Vec::from_iter(
+            missing
+                .iter()
+                .filter(|_| page.is_incomplete)
+                .map(ToString::to_string),
+        );
+        if page.is_incomplete && missing.is_empty() {
+            return Ok(Reply::Later(
+                "the missing nodes are just coming back".to_owned(),
+            ));
+        }
         let backups = page
             .backups
             .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
@@ -79,12 +90,6 @@ impl Node {
             next,
             missing,
         })
-    }
-
-    /// The whole names of the missing nodes whose actors this page may lack.
-    #[expect(clippy::unused_self, reason = "each page has all keys of its range")]
-    fn missing_for(&self, _page: &Page) -> Vec<String> {
-        Vec::new()
     }
 
     async fn import(&self, saved: &Saved, replaces: bool) -> Imported {
