@@ -8,8 +8,11 @@
 //! At most one cut is ordered at a time, so few orders wait, and each part has one batch.
 
 mod load;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -17,7 +20,9 @@ use std::sync::{Arc, Mutex};
 use smol_str::SmolStr;
 use tokio::sync::oneshot;
 
-use crate::disk::{Batch, Damage, Error, RESCUE, Refusal, Store, listed, old_stores};
+use crate::disk::{
+    Batch, Damage, Error, RESCUE, Refusal, Store, listed, old_stores, unused_stores,
+};
 use crate::log::{info, warn};
 use crate::protocol::PARTS;
 use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
@@ -65,6 +70,8 @@ pub(crate) struct Writer {
     orders: Sender<Order>,
     gauges: Arc<Gauges>,
     refusal: Arc<Refusal>,
+    /// The `NAME.disk` of the store.
+    disk: PathBuf,
 }
 
 /// What the thread shows to others.
@@ -93,7 +100,7 @@ impl Writer {
             types: note.types.clone().into(),
             ..Gauges::default()
         });
-        let refusal = store.refusal();
+        let (refusal, disk) = (store.refusal(), store.place().dir().to_owned());
         let thread = Thread {
             node,
             logged: store.damage().to_vec(),
@@ -116,6 +123,7 @@ impl Writer {
             orders,
             gauges,
             refusal,
+            disk,
         })
     }
 
@@ -132,6 +140,11 @@ impl Writer {
         if !self.gauges.is_off.load(Relaxed) {
             self.refusal.mark_stalled();
         }
+    }
+
+    /// The stores with records that an empty cluster would leave unused. This reads some directories, and at most 1 MiB of each store.
+    pub(crate) fn unused_stores(&self) -> Vec<PathBuf> {
+        unused_stores(&self.disk)
     }
 
     /// How many bytes the records take.

@@ -25,6 +25,9 @@ pub(crate) enum Error {
     /// A later release wrote the file. Nothing was changed.
     #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
     Later { path: PathBuf, format: u32 },
+    /// The `NAME.disk` has files that were never there together. Nothing was changed.
+    #[error("the files in {} do not belong together, as if a backup was unpacked over a later store", .0.display())]
+    Mixed(PathBuf),
     /// The records have as many bytes as they may have.
     #[error("the records have reached their limit of {0} bytes (--disk-max)")]
     AtLimit(u64),

@@ -19,21 +19,27 @@ use std::time::{Duration, SystemTime};
 
 use super::error::{Error, at};
 use super::file::later_format;
-use super::store::files;
+use super::restores::{check_unmixed, is_unknown_to_others};
+use super::store::{delete_store, files};
 use crate::protocol::types::{FolderId, NodeName};
 
 const TITLE: &str = "statekeeper folder, format ";
 
 /// The names in a folder: the directory of the store, the [`Label`], and the file that a node locks.
-const RECORDS: &str = "records";
-const LABEL: &str = "folder";
+pub(super) const RECORDS: &str = "records";
+pub(super) const LABEL: &str = "folder";
 const LOCK: &str = "lock";
+
+/// The line of a label that stands for [`Label::has_newest`].
+const HAS_NEWEST: &str = "records/newest names the newest file";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
 
 /// A process that has just ended may hold its lock for a moment longer, in a child that it was starting.
 const LOCK_TRIES: u32 = 20;
+/// A neighbour that looks whether a node runs holds its lock for an instant.
+const FREE_LOCK_TRIES: u32 = 3;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// A folder that no other node uses.
@@ -41,6 +47,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 pub(crate) struct Place {
     dir: PathBuf,
     label: Label,
+    is_label_written: bool,
     /// The system unlocks it when the process ends, however it ends.
     lock: File,
 }
@@ -49,7 +56,7 @@ impl Place {
     /// Takes the folder of that node in the directory `data`, and creates it if there is none.
     ///
     /// # Errors
-    /// A running node of the same name has the folder, a later release has written it, or the system refuses.
+    /// A running node of the same name has the folder, a later release has written it, its files do not belong together, or the system refuses.
     pub(crate) fn take(data: &Path, node: &NodeName) -> Result<Self, Error> {
         Self::take_one_of(FOLDERS_MAX, data, node)
     }
@@ -73,7 +80,9 @@ impl Place {
         if let Some(dir) = dirs.iter().take_while(|it| it.exists()).find(is_ours) {
             return Self::lock(dir, node, LOCK_TRIES);
         }
-        let mut free = dirs.iter().map(|dir| Self::lock(dir, node, 1));
+        let mut free = dirs
+            .iter()
+            .map(|dir| Self::lock(dir, node, FREE_LOCK_TRIES));
         let free = free.find(|place| !matches!(place, Err(Error::Locked(_))));
         free.unwrap_or_else(|| Err(Error::Locked(dir(1))))
     }
@@ -105,10 +114,11 @@ impl Place {
             }
             Err(error) => return Err(at("read", &path)(error)),
         }
-        match self.dir.join(LABEL).is_file() {
-            true => Ok(()),
-            false => self.label.write(&self.dir),
+        if !self.is_label_written || !self.dir.join(LABEL).is_file() {
+            self.label.write(&self.dir)?;
+            self.is_label_written = true;
         }
+        Ok(())
     }
 
     /// The directory of the store.
@@ -126,19 +136,31 @@ impl Place {
         Label::read(dir)?;
         let lock = take_lock(dir, tries)?;
         let before = Label::read(dir)?;
-        let label = Label {
-            id: before.as_ref().map_or(FolderId(rand::random()), |it| it.id),
-            node: node.to_string(),
-        };
-        if before.as_ref() != Some(&label) {
-            // A node must be able to start from a full disk. It only needs the name to find the same folder again.
-            label
-                .write(dir)
-                .or_else(|error| before.map(drop).ok_or(error))?;
+        check_unmixed(dir, before.as_ref())?;
+        // The clones of a machine image would all have one id. A node of the same name is no clone, and keeps its id: the others may
+        // have noted it as a member before it has written anything.
+        let may_be_clone = |it: &Label| it.node != node.as_str() && is_unknown_to_others(dir, it);
+        let kept = before.as_ref().filter(|it| !may_be_clone(it));
+        if before.is_some() && kept.is_none() && dir.join(RECORDS).exists() {
+            // Its note would wait for the old id.
+            delete_store(dir, &dir.join(RECORDS))?;
         }
+        let label = Label {
+            id: kept.map_or(FolderId(rand::random()), |it| it.id),
+            node: node.to_string(),
+            has_newest: true,
+        };
+        let written = match before.as_ref() == Some(&label) {
+            true => Ok(()),
+            false => label.write(dir),
+        };
+        let is_label_written = written.is_ok();
+        // A node must be able to start from a full disk. It writes the label before its first checkpoint then.
+        written.or_else(|error| before.map(drop).ok_or(error))?;
         Ok(Self {
             dir: dir.to_owned(),
             label,
+            is_label_written,
             lock,
         })
     }
@@ -146,15 +168,17 @@ impl Place {
 
 /// The file that names a folder.
 #[derive(PartialEq, Eq, Debug)]
-struct Label {
-    id: FolderId,
+pub(super) struct Label {
+    pub(super) id: FolderId,
     /// The node that had the folder last.
-    node: String,
+    pub(super) node: String,
+    /// Whether a release has written it that keeps the file `newest` up to date.
+    pub(super) has_newest: bool,
 }
 
 impl Label {
     /// None if there is no such file, or it is damaged. The folder then gets a new id, and counts as another one.
-    fn read(dir: &Path) -> Result<Option<Self>, Error> {
+    pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(LABEL);
         if !path.is_file() {
             return Ok(None);
@@ -169,11 +193,17 @@ impl Label {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         let id = value("id ").and_then(|id| u64::from_str_radix(id, 16).ok());
         let node = value("node ").unwrap_or_default().to_owned();
-        Ok(id.map(FolderId).map(|id| Self { id, node }))
+        let has_newest = value(HAS_NEWEST).is_some();
+        Ok(id.map(FolderId).map(|id| Self {
+            id,
+            node,
+            has_newest,
+        }))
     }
 
     fn write(&self, dir: &Path) -> Result<(), Error> {
-        let text = format!("{TITLE}1\nid {:016x}\nnode {}\n", self.id.0, self.node);
+        let (id, node) = (self.id.0, &self.node);
+        let text = format!("{TITLE}1\nid {id:016x}\nnode {node}\n{HAS_NEWEST}\n");
         write_whole(dir, LABEL, &text)
     }
 }
@@ -252,7 +282,7 @@ fn last_written(dir: &Path) -> Option<SystemTime> {
     times.max()
 }
 
-fn modified(path: &Path) -> Option<SystemTime> {
+pub(super) fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).ok()?.modified().ok()
 }
 

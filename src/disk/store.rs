@@ -21,6 +21,7 @@ use files::Files;
 
 pub(crate) use read::{Contents, Damage};
 pub(crate) use replace::old_stores;
+pub(super) use replace::{delete_store, previous_stores};
 
 /// A file with so many bytes gets no more.
 const FILE_FULL: u64 = 64 << 20;

@@ -4,6 +4,7 @@ mod damage;
 mod folders;
 mod markers;
 mod replacement;
+mod restores;
 mod salvage;
 mod stopped;
 
@@ -42,7 +43,8 @@ impl Data {
 
     /// Does what a node does at its start.
     fn try_open(&self) -> Result<(Store, Contents, Records), Error> {
-        let mut store = self.store(Limit::DEFAULT);
+        let place = Place::take(self.0.path(), &NodeName::new("a@here"))?;
+        let mut store = Store::new(place, Limit::DEFAULT);
         let opened = store.open()?;
         let (_, records) = read(&mut store)?;
         Ok((store, opened, records))
@@ -56,9 +58,9 @@ impl Data {
     /// Why the store does not open. Its files are as before.
     #[track_caller]
     fn refused(&self) -> Error {
-        let before = tree(&self.dir());
+        let before = tree(&self.disk());
         let error = self.try_open().expect_err("the store is refused");
-        assert_eq!(tree(&self.dir()), before, "{error}");
+        assert_eq!(tree(&self.disk()), before, "{error}");
         error
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::actors::journal::TARGET;
 use crate::actors::writer::log_damage;
-use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed};
+use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed, store_of_old_name};
 use crate::error::StartError;
 use crate::log::warn;
 use crate::protocol::disks::Folder;
@@ -57,6 +57,11 @@ impl Disk {
                 Limit::MIN.0
             )));
         }
+        if purpose == Purpose::Member
+            && let Some(old) = store_of_old_name(data, node)
+        {
+            return Err(renamed(&old, &data.join(format!("{}.disk", node.short()))));
+        }
         let place = match purpose {
             Purpose::Solo => Place::take_first(data, node),
             Purpose::Member | Purpose::Anew => Place::take(data, node),
@@ -100,8 +105,42 @@ fn set_aside(store: &mut Store, node: &NodeName) -> Result<(), StartError> {
     Ok(())
 }
 
+/// The error of a node that would start empty in `own`, beside the store `old` that it seems to have had under another name.
+fn renamed(old: &Path, own: &Path) -> StartError {
+    let mv = |from: &Path, to: &Path| format!("mv {} {}", for_shell(from), for_shell(to));
+    // Into a directory that exists, `mv` would move the other one.
+    let command = match own.exists() {
+        true => format!(
+            "{} && {}",
+            mv(own, &own.with_extension("unused")),
+            mv(old, own)
+        ),
+        false => mv(old, own),
+    };
+    StartError::Other(format!(
+        "this node has no records, but {} beside it has some, and no node uses them; nothing was changed; if the node was renamed, keep its data with '{command}'; to begin empty, move that directory out of the data directory",
+        old.display()
+    ))
+}
+
+/// A path as one word of a shell.
+fn for_shell(path: &Path) -> String {
+    let mut word = String::new();
+    for char in path.to_string_lossy().chars() {
+        if !char.is_alphanumeric() && !"/._-".contains(char) {
+            word.push('\\');
+        }
+        word.push(char);
+    }
+    word
+}
+
 fn refused(error: Error) -> StartError {
     let advice = match &error {
+        Error::Mixed(dir) => &format!(
+            "nothing was changed; to restore a backup, empty the directory, then unpack; to go on with the files as they are, remove {}",
+            dir.join("records/newest").display()
+        ),
         Error::Locked(_) => "stop that node, or give this one another name",
         Error::Later { .. } => {
             "nothing was changed; start the later release, or name another data directory"

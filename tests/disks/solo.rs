@@ -152,6 +152,7 @@ async fn a_solo_node_refuses_damaged_records_and_leaves_them_as_they_are() -> Re
     let error = refused("solo", data.path()).await;
     let named = format!("{} is damaged", file.display());
     assert!(error.contains(&named), "{error}");
+    assert!(error.contains("--export-stores"), "{error}");
     fs::write(&file, whole)?;
     run("solo", data.path(), 2).await
 }

@@ -17,3 +17,4 @@ mod options;
 mod power_cuts;
 mod random;
 mod stops;
+mod stores;

@@ -66,9 +66,9 @@ impl Store {
 
     /// The previous stores, oldest first. With `is_replaced`, they are as they will be after a [`replace`](Self::replace).
     pub(crate) fn previous(&self, is_replaced: bool) -> Result<Vec<PathBuf>, Error> {
-        let previous = numbered(self.place.dir(), PREVIOUS)?.into_iter();
-        let current = is_replaced.then(|| self.dir.clone());
-        Ok(previous.map(|(_, dir)| dir).chain(current).collect())
+        let mut previous = previous_stores(self.place.dir())?;
+        previous.extend(is_replaced.then(|| self.dir.clone()));
+        Ok(previous)
     }
 
     /// Deletes the previous stores. The caller has made a note durable that supersedes them.
@@ -151,6 +151,12 @@ pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
     old.into_iter().flatten().map(|(_, dir)| dir).collect()
 }
 
+/// The previous stores in the `NAME.disk` at `disk`, oldest first.
+pub(in crate::disk) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
+    let previous = numbered(disk, PREVIOUS)?.into_iter();
+    Ok(previous.map(|(_, dir)| dir).collect())
+}
+
 /// The directories in `disk` with that prefix, in the order of their numbers.
 fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
     let mut dirs = Vec::new();
@@ -173,7 +179,7 @@ fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Erro
 }
 
 /// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
-fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
+pub(in crate::disk) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
     let trash = disk.join(TRASH);
     remove(&trash)?;
     rename(store, &trash)?;

@@ -25,6 +25,7 @@ fn name(place: &Place) -> &str {
 #[test]
 fn a_node_on_another_host_has_the_same_folder() {
     let data = Data::new();
+    run(&data, &[("a", "1")]);
     let id = take(&data, "a@one").id();
     let again = take(&data, "a@two");
     assert_eq!((name(&again), again.id()), ("a.disk", id));

@@ -1,4 +1,4 @@
-//! A folder is not what it was when the nodes start again: old, empty, damaged, or of another cluster or release.
+//! A folder is not what it was when the nodes start again: old, empty, or of another cluster or release.
 
 use std::fs;
 use std::path::PathBuf;
@@ -115,31 +115,6 @@ fn the_folder_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     }
 }
 
-#[test]
-fn a_damaged_store_is_set_aside_and_counts_as_missing() {
-    let stage = Stage::new();
-    stage.wait_safe("a");
-    stage.wait_on_disk();
-    stage.work();
-    stage.stop_all();
-    let records = stage.folder("a").join("records");
-    let largest = files(&records)
-        .into_iter()
-        .max_by_key(|(_, bytes)| bytes.len());
-    let (name, mut bytes) = largest.expect("a file");
-    let at = bytes.len() / 3;
-    bytes[at] ^= 1;
-    fs::write(records.join(&name), &bytes).expect("a file");
-
-    stage.start(&ABC);
-    let line = stage.wait_logged("a", "is damaged");
-    assert!(line.contains("aside-1"), "{line}");
-    stage.forget("a");
-    stage.check_all();
-    let aside = files(&stage.folder("a").join("aside-1"));
-    assert!(aside.get(&name) == Some(&bytes), "{:?}", aside.keys());
-}
-
 /// Starts the node a once more in the folder of a stopped cluster, and lets it end.
 fn start_alone(stage: &Stage) -> Ended {
     let command = stage.spec("a").command(&stage.cluster.sandbox);
@@ -152,7 +127,9 @@ fn a_later_format_is_refused_and_stays_untouched() {
     stage.stop_all();
     let folder = stage.folder("a");
     let ours = files(&folder);
-    let last = ours.keys().rfind(|path| path.starts_with("records"));
+    let last = ours
+        .keys()
+        .rfind(|path| path.extension().is_some_and(|it| it == "records"));
     for path in [&PathBuf::from("folder"), last.expect("a file of records")] {
         let mut later = ours[path].clone();
         let end = later
@@ -161,6 +138,8 @@ fn a_later_format_is_refused_and_stays_untouched() {
             .expect("a title");
         assert!(later[..end].ends_with(b", format 1"));
         later[end - 1] = b'9';
+        // The checksum of a head covers its title. With the old checksum, this would be a flipped bit.
+        later[56] ^= 1;
         fs::write(folder.join(path), later).expect("a file");
         let before = files(&folder);
         let ended = start_alone(&stage);

@@ -1,0 +1,101 @@
+//! The writer without shards: what it loads, and when it marks a stall.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::{Duration, Instant};
+
+use tempfile::{TempDir, tempdir};
+
+use super::*;
+use crate::actors::messages::Loaded;
+use crate::disk::{Limit, Place};
+use crate::protocol::engine::Records as _;
+use crate::protocol::types::{Epoch, Kind};
+
+/// A writer on a disk that plays that fault. Its previous store has the actors a and b. Its current one has c, and has removed a.
+fn start(fault: &str) -> (TempDir, Writer, Arc<Inbox<ToMembers>>) {
+    let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
+    let mut store = Store::new(Place::take(data.path(), &node).unwrap(), Limit::DEFAULT);
+    for (names, removed) in [(["a", "b"], "c"), (["a", "c"], "a")] {
+        store.replace(&Note::default(), false).unwrap();
+        let mut batch = Batch::default();
+        for name in names {
+            batch.put(Kind(1), name, Epoch(3), 1, &[0x93; 40]);
+        }
+        batch.remove(Kind(1), removed);
+        store.write(&mut batch).unwrap();
+    }
+    fs::write(store.place().dir().join("fault"), fault).unwrap();
+    let inbox = Arc::new(Inbox::new());
+    let writer = Writer::start(node, (store, Note::default()), vec![], Arc::clone(&inbox));
+    (data, writer.unwrap(), inbox)
+}
+
+fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        match look() {
+            Some(found) => return found,
+            None => assert!(began.elapsed() < Duration::from_secs(60)),
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// What the writer loads, and how many actors its previous stores have.
+fn load(writer: &Writer, inbox: &Inbox<ToMembers>) -> (Box<Loaded>, u64) {
+    writer.order(Order::Read);
+    let mut answers = Vec::new();
+    let answer = wait_for(|| {
+        inbox.take(&mut answers);
+        answers.pop()
+    });
+    let ToMembers::Disk(ToDisks::Loaded(Some(loaded))) = answer else {
+        panic!("the load has failed");
+    };
+    let mut counts = BTreeMap::new();
+    loaded.previous.iter().for_each(|it| it.count(&mut counts));
+    (loaded, counts.values().sum())
+}
+
+#[test]
+fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
+    let faults = if cfg!(debug_assertions) { 2 } else { 1 };
+    for fault in ["none", "full"].into_iter().take(faults) {
+        let (data, writer, inbox) = start(fault);
+        let (loaded, previous) = load(&writer, &inbox);
+        assert_eq!((loaded.servers[&Kind(1)], previous), (1, 2));
+
+        for (sets_aside, expected) in [(false, 3), (true, 0)] {
+            let note = Box::new(Note {
+                changes: 9,
+                ..Note::default()
+            });
+            writer.order(Order::Clear { note, sets_aside });
+            let (loaded, previous) = load(&writer, &inbox);
+            let found = loaded.contents.found;
+            assert_eq!((previous, found.previous.is_none()), (expected, sets_aside));
+            assert!(loaded.servers.is_empty() && !found.has_records);
+            let is_marked = data.path().join("a.disk/records/refused").exists();
+            assert_eq!((found.note.changes, found.has_refused), (9, is_marked));
+            assert_eq!(is_marked, fault == "full");
+        }
+        let old = if fault == "full" { 1 } else { 2 };
+        assert_eq!(writer.unused_stores().len(), old);
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_stall_is_marked_while_the_writer_hangs() {
+    let (data, writer, _) = start("slow");
+    writer.order(Order::Cut(Box::new(Cut {
+        number: 1,
+        life: 1,
+        released: 0,
+        note: Note::default(),
+    })));
+    writer.mark_stalled();
+    let marker = data.path().join("a.disk/records/refused");
+    wait_for(|| marker.exists().then_some(()));
+}

@@ -1,0 +1,138 @@
+//! A node keeps its old store until the new one is complete, and notices what a restore by hand has left.
+
+use std::fs;
+use std::process::Command;
+
+use super::stage::{ABC, Stage, copy, files};
+use crate::support::sandbox::run;
+use crate::support::wait_until;
+
+/// Why that node does not start.
+#[track_caller]
+fn refusal(stage: &Stage, name: &str, names: &[&str]) -> String {
+    let spec = stage.spec_among(name, names);
+    let ended = run(spec.command(&stage.cluster.sandbox), "");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    ended.stderr
+}
+
+#[test]
+fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    assert!(stage.terminate(&["a"]));
+    let (records, aside) = (
+        stage.folder("a").join("records"),
+        stage.folder("a").join("aside-1"),
+    );
+    copy(&records, &aside);
+    let old = files(&records);
+    stage.break_disk("a", "full");
+    stage.start(&["a"]);
+    let line = stage.wait_logged("a", "the disk of this node takes nothing");
+    assert!(line.contains("aside-1"), "{line}");
+    let mut kept = files(&records);
+    assert!(kept.remove(std::path::Path::new("refused")).is_some());
+    assert!(kept == old, "{:?}", kept.keys());
+
+    stage.mend_disk("a");
+    stage.wait_logged("a", "has caught up");
+    wait_until("the previous store is deleted", || {
+        !stage.folder("a").join("previous-1").exists()
+    });
+    assert!(files(&aside) == old && !records.join("refused").exists());
+    stage.wait_safe("a");
+    stage.cut_power();
+    stage.come_back(&ABC);
+}
+
+#[test]
+fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    stage.stop_all();
+    let file = stage.folder("a").join("records/0000000001.records");
+    let mut bytes = fs::read(&file).expect("a file");
+    let at = bytes.len() / 3;
+    bytes[at] ^= 1;
+    fs::write(&file, &bytes).expect("a file");
+    let before = files(&stage.folder("a"));
+
+    stage.start(&["a"]);
+    stage.wait_logged("a", "0000000001.records is damaged between bytes");
+    assert!(files(&stage.folder("a")) == before);
+    stage.start(&["b", "c"]);
+    stage.go_on_without("a");
+    stage.check_all();
+    assert_eq!(stage.log("a").matches("is damaged between").count(), 1);
+    stage.wait_safe("a");
+    wait_until("the damaged file is rewritten", || {
+        fs::read(&file).ok().as_ref() != Some(&bytes)
+    });
+}
+
+#[test]
+fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_counts_in_an_empty_directory() {
+    let stage = Stage::new();
+    let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
+    stage.without_client(|| {
+        stage.stop_all();
+        ABC.iter()
+            .for_each(|name| copy(&stage.data(name), &backup(name)));
+        stage.start(&ABC);
+        stage.cluster.wait_serving();
+        stage.wait_safe("a");
+        stage.stop_all();
+    });
+    for name in ABC {
+        for (path, bytes) in files(&backup(name)) {
+            fs::write(stage.data(name).join(path), bytes).expect("a file");
+        }
+        let before = files(&stage.folder(name));
+        let why = refusal(&stage, name, &ABC);
+        assert!(why.contains("empty the directory, then unpack"), "{why}");
+        assert!(files(&stage.folder(name)) == before);
+        copy(&backup(name), &stage.data(name));
+    }
+    stage.come_back(&ABC);
+}
+
+#[test]
+fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
+    const NAMES: [&str; 3] = ["apple", "berry", "cherry"];
+    let stage = Stage::new();
+    stage.fill("player", 30);
+    stage.stop_all();
+    for (old, new) in ABC.into_iter().zip(NAMES) {
+        fs::rename(stage.data(old), stage.data(new)).expect("the same data directory");
+        if old == "c" {
+            // An earlier release has started under the new name.
+            fs::create_dir_all(stage.folder(new).join("records")).expect("an empty store");
+        }
+        let why = refusal(&stage, new, &NAMES);
+        let command = why.split('\'').find(|text| text.starts_with("mv "));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", command.expect("a command")]);
+        assert!(shell.status().expect("a shell").success(), "{why}");
+    }
+    stage.start_as(NAMES.map(|name| stage.spec_among(name, &NAMES)).into());
+    stage.check_all();
+}
+
+#[test]
+fn machines_from_the_image_of_a_node_that_has_run_alone_form_a_cluster() {
+    let stage = Stage::new();
+    stage.without_client(|| {
+        stage.stop_all();
+        for name in ABC {
+            fs::remove_dir_all(stage.data(name)).expect("its data");
+        }
+        stage.start(&["a"]);
+        stage.kill(&["a"]);
+        for name in ["b", "c"] {
+            copy(&stage.folder("a"), &stage.folder(name));
+        }
+        stage.start(&ABC);
+        stage.cluster.wait_serving();
+    });
+}
