@@ -98,4 +98,8 @@ fn a_stall_is_marked_while_the_writer_hangs() {
     writer.mark_stalled();
     let marker = data.path().join("a.disk/records/refused");
     wait_for(|| marker.exists().then_some(()));
+    fs::remove_file(data.path().join("a.disk/fault")).unwrap();
+    let (port, ended) = oneshot::channel();
+    writer.order(Order::End(Last::Nothing, port));
+    ended.blocking_recv().unwrap();
 }

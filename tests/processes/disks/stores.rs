@@ -101,7 +101,7 @@ fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_counts_in_an_empt
 fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
     const NAMES: [&str; 3] = ["apple", "berry", "cherry"];
     let stage = Stage::new();
-    stage.fill("player", 30);
+    stage.fill("imported", 30);
     stage.stop_all();
     for (old, new) in ABC.into_iter().zip(NAMES) {
         fs::rename(stage.data(old), stage.data(new)).expect("the same data directory");
