@@ -94,7 +94,9 @@ fn the_backup_of_an_earlier_release_over_a_later_store_is_refused() {
         fs::create_dir_all(data.dir()).expect("a directory");
         run_earlier_release(&data, node, Some(1));
         let backup = tree(&data.disk());
-        run(&data, &[("a", "2")]);
+        for version in ["2", "3"] {
+            run(&data, &[("a", version)]);
+        }
         unpack(&backup);
         if node != "a@here" {
             let label = private_file().open(data.disk().join("folder"));
