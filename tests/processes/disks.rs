@@ -19,3 +19,4 @@ mod power_cuts;
 mod random;
 mod restores;
 mod stops;
+mod stores;
