@@ -94,7 +94,11 @@ static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
 impl Claim {
     fn take() -> Option<Self> {
-        (!IS_CLAIMED.swap(true, Relaxed)).then_some(Self)
+        if IS_CLAIMED.swap(true, Relaxed) {
+            // No `Claim` may be made here, not even by `then_some`: its drop would release the claim of the other node.
+            return None;
+        }
+        Some(Self)
     }
 }
 

@@ -82,7 +82,11 @@ async fn remotable_actors_reach_each_other_while_there_is_a_link() {
             None => tokio::task::yield_now().await,
         }
     };
-    assert!(Passenger::board().await.is_none(), "one node has them");
+    // A refusal must not release the claim. Else nodes of other tests get sessions, and their actors join our group.
+    for node in ["second", "third"] {
+        let other = Passenger::board().await;
+        assert!(other.is_none(), "the {node} node has sessions, too");
+    }
     let (ours, theirs) = halves::sockets().await;
     let links = [end("b@h", true, ours), end("a@h", false, theirs)];
     for (node, link) in ["a", "b"].into_iter().zip(&links) {
