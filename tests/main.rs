@@ -33,5 +33,6 @@ mod upgrade;
 mod chaos;
 mod processes;
 mod releases;
+mod virtual_machines;
 
 mod house;

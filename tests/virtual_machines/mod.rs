@@ -1,0 +1,229 @@
+//! Three virtual machines lose their power under load, one at a time and all at once.
+//!
+//! ```text
+//!   clients ──► qemu: Linux, a node, ext4 on a virtio drive ──► hub ──► the other two guests
+//!      └──────► Ledger: what must be there, and what may
+//! ```
+//! A killed guest loses its page cache, and the next boot replays the journal of ext4. Its drive also loses unflushed writes to blocks
+//! that were never written before (see `image.sh`). Other unflushed writes survive in the host's page cache, and no sector is torn.
+//!
+//! The test runs only at `TEST_DEPTH=nightly`. It asserts no time, since emulation is slow: an ordinary answer must survive if the
+//! disks had passed it by their own counters.
+
+mod guests;
+mod ledger;
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::support::depth::at_depth;
+use crate::support::load::{Outcome, outcome_of};
+use crate::support::node::{Node, lock};
+use crate::support::skipped::{say, skipped};
+use crate::support::{wait_for, wait_until};
+use guests::{DURABLE, Guests, NAMES};
+use ledger::{Export, Fate, Ledger};
+
+/// Durable calls sync all disks, which also saves ordinary answers. So some rounds ask only these nodes.
+const ORDINARY: [&str; 2] = ["a", "b"];
+
+/// The clients get so many answers before each step of a round.
+const ANSWERS: usize = 100;
+
+/// A client pauses so long between two requests. The test shares the node's shell with it, and the lock of a shell is not fair.
+const PAUSE: Duration = Duration::from_millis(20);
+
+#[test]
+fn killed_machines_lose_only_ordinary_answers_that_no_disk_had_synced() {
+    if at_depth(true, true, false) {
+        return;
+    }
+    let guests = match Guests::build() {
+        Ok(guests) => guests,
+        Err(reason) => return skipped("power losses of virtual machines", &reason),
+    };
+    let run = Run {
+        guests,
+        ledger: Mutex::new(Ledger::new()),
+        began: Instant::now(),
+    };
+    run.guests.boot(&NAMES);
+    run.report(&format!("Linux {} runs", run.guests.kernel.version));
+    for name in [ORDINARY[0], DURABLE] {
+        run.kill_all(&NAMES);
+        run.kill_one(name);
+        run.kill_all(&ORDINARY);
+    }
+    // The requests that were under way at the last kill are retried, too.
+    run.under_load(&NAMES, || run.work());
+    run.check(None);
+    run.report(&format!("{:?}", lock(&run.ledger).counts));
+}
+
+struct Run {
+    guests: Guests,
+    ledger: Mutex<Ledger>,
+    began: Instant,
+}
+
+impl Run {
+    /// Kills one guest, and boots it when the others have gone on without it. Nothing may be lost.
+    fn kill_one(&self, name: &str) {
+        let others: Vec<&str> = NAMES.into_iter().filter(|it| *it != name).collect();
+        self.wait_safe();
+        self.under_load(&NAMES, || {
+            self.work();
+            self.guests.kill(&[name]);
+            self.guests.cluster.wait_members(&others);
+            self.work();
+            self.guests.boot(&[name]);
+            self.work();
+        });
+        self.check(None);
+        self.report(&format!("{name} was killed, and nothing is lost"));
+    }
+
+    /// Kills all guests while the nodes `asked` have clients, and boots them again.
+    fn kill_all(&self, asked: &[&str]) {
+        let began = Instant::now();
+        self.wait_safe();
+        let (unsynced, killed) = self.under_load(asked, || {
+            self.work();
+            // The counters must grow, or they would excuse any loss.
+            let synced = || self.synced().filter(|moment| *moment > began);
+            let unsynced = wait_for("the disks catch up", synced);
+            let killed = Instant::now();
+            self.guests.kill(&NAMES);
+            (unsynced, killed)
+        });
+        self.guests.boot(&NAMES);
+        let lost = self.check(Some(unsynced));
+        let oldest = lost.iter().min().map(|at| killed.duration_since(*at));
+        let age = oldest.map(|age| format!(", the oldest from {age:.2?} before the kill"));
+        self.report(&format!(
+            "all were killed with clients on {asked:?}, at most {:.2?} after a sync: {} ordinary answers are lost{}",
+            killed - unsynced,
+            lost.len(),
+            age.unwrap_or_default(),
+        ));
+    }
+
+    /// Runs `steps` while each of these nodes has a client.
+    fn under_load<T>(&self, names: &[&str], steps: impl FnOnce() -> T) -> T {
+        /// Stops the clients, also if a step panics.
+        struct Stop<'a>(&'a AtomicBool);
+
+        impl Drop for Stop<'_> {
+            fn drop(&mut self) {
+                self.0.store(true, Relaxed);
+            }
+        }
+
+        let is_over = &AtomicBool::new(false);
+        thread::scope(|scope| {
+            let _stop = Stop(is_over);
+            for name in names {
+                scope.spawn(move || {
+                    while !is_over.load(Relaxed) {
+                        let nodes = self.guests.cluster.nodes();
+                        if let Some(node) = nodes.iter().find(|node| node.name() == *name) {
+                            self.request(node);
+                        }
+                        thread::sleep(PAUSE);
+                    }
+                });
+            }
+            steps()
+        })
+    }
+
+    /// Sends one request. If it gets no answer, any client retries it.
+    fn request(&self, node: &Node) {
+        let request = lock(&self.ledger).next();
+        let acknowledged = || match node.name() {
+            DURABLE => Fate::Durable,
+            _ => Fate::Ordinary(Instant::now()),
+        };
+        let fate = node.try_ask(&request.line).ok().and_then(|lines| {
+            let answer = lines.join("\n");
+            match outcome_of(&answer) {
+                Outcome::Total(_) => Some(acknowledged()),
+                Outcome::Refused(_) | Outcome::Unknown(_) => None,
+                Outcome::Wrong(_) if answer == "deleted" => Some(acknowledged()),
+                // An earlier try has deleted the player, or a power loss has taken its only rewards.
+                Outcome::Wrong(_) if answer.contains("there is no player") => Some(Fate::Open),
+                Outcome::Wrong(_) => panic!("'{}' was answered with: {answer}", request.line),
+            }
+        });
+        match fate {
+            Some(fate) => lock(&self.ledger).answered(&request, fate),
+            None => lock(&self.ledger).unanswered(request),
+        }
+    }
+
+    #[track_caller]
+    fn work(&self) {
+        let answers = || {
+            let counts = lock(&self.ledger).counts;
+            counts.ordinary + counts.durable
+        };
+        let wanted = answers() + ANSWERS;
+        wait_until("the clients get answers", || answers() >= wanted);
+    }
+
+    /// Waits until all copies are in place and on disk.
+    #[track_caller]
+    fn wait_safe(&self) {
+        for node in self.guests.cluster.nodes() {
+            wait_until("all is safe", || node.lines("wait_safe") == ["ok"]);
+        }
+    }
+
+    /// Returns the moment before which all disks have all changes, by their own counters.
+    fn synced(&self) -> Option<Instant> {
+        let nodes = self.guests.cluster.nodes().into_iter();
+        let moments = nodes.map(|node| {
+            let (asked, lines) = (Instant::now(), node.lines("counters"));
+            let mut values = lines.iter();
+            let behind = values.find_map(|line| line.strip_prefix("disk_behind_ms: "))?;
+            // The counter is rounded down.
+            asked.checked_sub(Duration::from_millis(behind.parse::<u64>().ok()? + 1))
+        });
+        moments.min().flatten()
+    }
+
+    /// Checks all players, and that no node has ever reported a possible loss. Returns when the lost ordinary answers were given.
+    #[track_caller]
+    fn check(&self, unsynced: Option<Instant>) -> Vec<Instant> {
+        let export = wait_for("a node exports", || self.export());
+        let verdict = lock(&self.ledger).check(export, unsynced);
+        let faults = verdict.faults;
+        let shown = faults[..faults.len().min(5)].join("\n");
+        assert!(faults.is_empty(), "{} faults:\n{shown}", faults.len());
+        for node in self.guests.cluster.nodes() {
+            assert!(!node.view().possible_loss, "{:?}", node.lines("view"));
+            let log = self.guests.cluster.sandbox.log(node.name());
+            let is_alarm = |line: &&str| line.to_lowercase().contains("possible loss");
+            assert_eq!(log.lines().find(is_alarm), None);
+        }
+        verdict.lost
+    }
+
+    fn export(&self) -> Option<Export> {
+        let player = |line: &String| {
+            let actor: Value = serde_json::from_str(line).ok()?;
+            let (key, points) = (actor["key"].as_str()?, actor["state"]["points"].as_i64()?);
+            Some((key.to_owned(), points))
+        };
+        let lines = self.guests.cluster.node(NAMES[0]).lines("export -");
+        lines.iter().map(player).collect()
+    }
+
+    fn report(&self, text: &str) {
+        say(&format!("{:4} s: {text}\n", self.began.elapsed().as_secs()));
+    }
+}
