@@ -165,14 +165,17 @@ impl Run {
         }
     }
 
+    /// Waits for further answers. Each has a timeout of its own, since a busy host slows the guests down very much.
     #[track_caller]
     fn work(&self) {
         let answers = || {
             let counts = lock(&self.ledger).counts;
             counts.ordinary + counts.durable
         };
-        let wanted = answers() + ANSWERS;
-        wait_until("the clients get answers", || answers() >= wanted);
+        let before = answers();
+        for wanted in before + 1..=before + ANSWERS {
+            wait_until("the clients get an answer", || answers() >= wanted);
+        }
     }
 
     /// Waits until all copies are in place and on disk.
