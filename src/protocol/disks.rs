@@ -114,6 +114,11 @@ impl Disks {
         self.settling.on_synced(self.cuts.as_mut());
     }
 
+    /// Notes that this process has not run for that time.
+    pub fn on_pause(&mut self, pause: Millis) {
+        self.cuts.iter_mut().for_each(|cuts| cuts.on_pause(pause));
+    }
+
     /// Takes what a member has said in a ping of the installed view.
     pub fn hear(&mut self, now: Millis, from: &NodeId, progress: Progress) {
         if self.rounds.hear(now, from, progress)

@@ -12,6 +12,7 @@
 //! - *A disk that takes nothing for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it, and the other notes say that it is behind. It
 //!   counts again when it has caught up.
 //! - *A late cut leaves a mark in the store*, so that a cold start knows that more than the last second is missing.
+//! - *A pause of the process does not count against its disk.* The node has changed nothing meanwhile, and its last cut is still needed.
 //!
 //! [`Cuts`] owns the next note, and knows the one on the disk.
 
@@ -47,7 +48,7 @@ pub(super) struct Cuts {
     complete: u64,
     /// When that cut was ordered.
     complete_at: Millis,
-    /// When the first cut since then was ordered.
+    /// When the first cut since then was ordered, plus the time for which the process was paused since.
     tried_at: Option<Millis>,
     has_failed: bool,
     /// Whether the cut that is under way is late.
@@ -162,9 +163,15 @@ impl Cuts {
         (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
     }
 
+    /// Takes a pause of the process off the time for which the disk has taken nothing.
+    pub(super) fn on_pause(&mut self, pause: Millis) {
+        self.tried_at = self.tried_at.map(|at| at + pause);
+    }
+
     /// Marks the store if its cut is late, and gives the disk up if it has taken nothing for too long.
     pub(super) fn look_at_clock(&mut self, now: Millis, out: &mut Vec<Effect>) {
-        let is_late = self.is_under_way && now - self.ordered.1 >= STALLED_AFTER;
+        let began = self.ordered.1.max(self.tried_at.unwrap_or_default());
+        let is_late = self.is_under_way && now - began >= STALLED_AFTER;
         if !std::mem::replace(&mut self.is_stalled, is_late) && is_late {
             out.push(Effect::Stalled);
         }

@@ -171,6 +171,20 @@ fn a_sure_answer_is_unknown_when_a_disk_is_given_up() {
 }
 
 #[test]
+fn a_node_that_was_paused_in_a_cut_still_writes_its_last_one() {
+    let mut three = Three::new();
+    three.hanging = vec![2];
+    three.pass(Millis(500));
+    three.now = three.now + GIVEN_UP_AFTER;
+    three.nodes[2].on_pause(GIVEN_UP_AFTER);
+    three.step(2);
+    assert_eq!(three.effects[2], []);
+    assert!(three.nodes[2].flush().is_some());
+    three.pass(Millis(3_000));
+    assert_eq!(three.effects[2], [Effect::Stalled], "the disk does hang");
+}
+
+#[test]
 fn blanks_wait_for_all_disks_but_not_for_one_that_is_given_up() {
     let purged_after = |hanging: &[usize], time| {
         let mut three = Three::new();

@@ -29,6 +29,7 @@ impl Members {
         if let Some(pause) = self.facts.advance(now) {
             self.health.on_pause(now, pause);
             self.greetings.on_pause(pause);
+            self.disks.on_pause(pause);
         }
         // Heartbeats change nothing that the entry into a cluster depends on.
         let is_heartbeat = matches!(
