@@ -87,6 +87,10 @@ impl Losses {
 
     pub(super) fn on_synced(&mut self, view: &View) {
         self.copies.complete(view);
+        if view.tracks_losses() {
+            // The steps of the next vote tell this to the members that have not seen the barrier complete.
+            self.handed_over.extend(view.leaving.iter().cloned());
+        }
     }
 
     /// The members of the installed `view` that `next` leaves out, each with whether it went without notice and so may come back.
@@ -286,8 +290,10 @@ impl Losses {
 
     /// Whether `id`, which is not in the next view, left without a loss of data. A leaver that was alive until then had
     /// handed over: the proposer saw the barrier complete, though this node may hear of that later than of the view.
+    ///
+    /// That is a guess: a leaver is also evicted if only other members miss it. A view that tracks losses has only one judge, who must know.
     fn left_well(&self, facts: &Facts, health: &Health, id: &NodeId) -> bool {
-        let had_time = facts.synced || health.seems_alive(facts, id);
+        let had_time = facts.synced || !facts.view.tracks_losses() && health.seems_alive(facts, id);
         self.handed_over.contains(id) || (facts.view.leaving.contains(id) && had_time)
     }
 
