@@ -290,10 +290,12 @@ impl<'a> Roll<'a> {
             let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
             absent.folder == Some(folder.id) && (is_on_disk || is_in_memory)
         });
-        let has_all = |note: &Note| absent.has_all || note.base >= outage.base.max(note.begun);
+        // A base from the outage says nothing of the keys that were unavailable.
+        let has_all =
+            |note: &Note| note.epoch < outage.since && note.base >= outage.base.max(note.begun);
         Absent {
             back: found.map(|(life, _)| (*life).clone()),
-            has_all: found.is_some_and(|(_, folder)| has_all(folder.note())),
+            has_all: absent.has_all || found.is_some_and(|(_, folder)| has_all(folder.note())),
             until: found.map_or(absent.until, |_| epoch),
             ..absent.clone()
         }
