@@ -288,7 +288,12 @@ impl<'a> Roll<'a> {
                 && note.begun <= absent.until
                 && note.changes >= absent.changes;
             let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
-            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory)
+            // A member that died at its admission has never replaced its store, which is outdated and lacks nothing.
+            let had_nothing = absent.changes == 0
+                && is_at_rest(folder)
+                && !found.has_refused
+                && note.begun <= absent.until;
+            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory || had_nothing)
         });
         // A base from the outage says nothing of the keys that were unavailable.
         let has_all =
@@ -345,9 +350,6 @@ impl<'a> Roll<'a> {
 
     /// Whether that member had just come, so that no note has heard of its disk. Its folder is there, with all that it ever had.
     fn had_nothing(&self, seat: &Seat) -> bool {
-        let is_at_rest = |folder: &Folder| {
-            !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
-        };
         seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
     }
 
@@ -422,6 +424,11 @@ fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
     let mut seats: Vec<Seat> = seats.into_values().collect();
     seats.sort_by_key(|seat| seat.until);
     seats
+}
+
+/// Whether the store is intact, and its node has written nothing to it since it started.
+fn is_at_rest(folder: &Folder) -> bool {
+    !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
 }
 
 /// What several lives of one member have in common: the folder, or else the name.
