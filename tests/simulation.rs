@@ -5,9 +5,9 @@
 
 use std::thread;
 
-use crate::sim::power;
 use crate::sim::run::{Counts, Failure, run};
 use crate::sim::runner::{number, run_all, tell};
+use crate::sim::{outages, power};
 use crate::support::depth::at_depth;
 #[cfg(debug_assertions)]
 use statekeeper::protocol::defect::Defect;
@@ -43,6 +43,29 @@ const DISK_CASES: [&str; 9] = [
 ];
 const DISK_SEEDS: u64 = 400;
 
+/// The same for the runs with outages.
+const OUTAGE_CASES: [&str; 9] = [
+    "reads in an outage",
+    "calls of unavailable keys",
+    "deaths at the return",
+    "power cuts",
+    "stores that stay away",
+    "previous stores merged",
+    "missing nodes forgotten",
+    "losses accepted",
+    "losses that stay open",
+];
+const OUTAGE_SEEDS: u64 = 100;
+
+/// The defects that runs with outages must find.
+#[cfg(debug_assertions)]
+const OF_OUTAGES: [Defect; 4] = [
+    Defect::OutageIgnored,
+    Defect::AnyCopyProves,
+    Defect::HorizonMovesInOutage,
+    Defect::TimeGivesUp,
+];
+
 /// The defects that runs with disks must find.
 #[cfg(debug_assertions)]
 const OF_DISKS: [Defect; 7] = [
@@ -64,10 +87,10 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and the first hundred of them miss six more. The model checks find them,
+/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss nine more. The model checks find them,
 /// or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 35] = [
+const UNSEEN: [Defect; 38] = [
     Defect::WavesAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
@@ -103,6 +126,9 @@ const UNSEEN: [Defect; 35] = [
     Defect::StaleFolderCounts,
     Defect::BlankBeforeDisks,
     Defect::SurvivorsGoOn,
+    Defect::FirstRankingOnly,
+    Defect::JoinerEmpties,
+    Defect::OutdatedLeftOut,
 ];
 
 /// One kind of runs.
@@ -156,6 +182,16 @@ fn disks_bring_a_cluster_back_after_power_cuts() {
     );
 }
 
+#[test]
+fn outages_give_up_nothing_that_is_on_a_disk() {
+    play_all(
+        "outages",
+        outages::run,
+        at_depth(4, OUTAGE_SEEDS, 100_000),
+        (&OUTAGE_CASES, OUTAGE_SEEDS),
+    );
+}
+
 /// Every defect that can show in a whole cluster is found; some of them at `TEST_DEPTH=quick`. `SIM_DEFECT=NoGrace` looks for
 /// one.
 #[cfg(debug_assertions)]
@@ -175,6 +211,8 @@ fn each_defect_is_found() {
         let planted = Planted::from(*defect);
         let play: Play = if OF_DISKS.contains(defect) {
             power::run
+        } else if OF_OUTAGES.contains(defect) {
+            outages::run
         } else {
             run
         };

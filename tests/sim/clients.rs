@@ -66,6 +66,8 @@ pub struct Clients {
     pub stopped: bool,
     /// By token: the answer of a probe.
     pub probes: BTreeMap<u64, Option<Counted>>,
+    /// The tokens of the probes whose keys were unavailable.
+    pub unavailable: BTreeSet<u64>,
     /// By token: the answer to who listed keys.
     pub pages: BTreeMap<u64, Page>,
 }
@@ -81,6 +83,7 @@ impl Clients {
             next_token: 1,
             stopped: false,
             probes: BTreeMap::new(),
+            unavailable: BTreeSet::new(),
             pages: BTreeMap::new(),
         }
     }
@@ -316,6 +319,8 @@ impl Cluster {
         if let Some(probe) = self.clients.probes.get_mut(&token) {
             if let Some(Reply::Counted(counted)) = Reply::of(answer) {
                 *probe = Some(counted);
+            } else if *answer == Answer::Unavailable {
+                self.clients.unavailable.insert(token);
             }
             return;
         }

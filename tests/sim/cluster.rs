@@ -137,8 +137,10 @@ pub struct Cluster {
     pub files: BTreeMap<Place, Memory>,
     /// The folders there.
     pub disks: BTreeMap<Place, Disk>,
-    /// Whether a folder was lost, swapped or full, or an operator has forgotten a node.
+    /// Whether a folder was lost, swapped or full, or an operator or an operator's option may have given something up.
     pub is_harmed: bool,
+    /// Whether a node has started with a store that is marked as late. It has lost more than its last second, so a report is right.
+    pub has_stalled: bool,
     /// Places that answer nothing at all, not even that nobody listens.
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
@@ -194,6 +196,7 @@ impl Cluster {
             files: BTreeMap::new(),
             disks: BTreeMap::new(),
             is_harmed: false,
+            has_stalled: false,
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             faults: Faults::default(),

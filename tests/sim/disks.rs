@@ -1,4 +1,5 @@
 //! The disks of the nodes, and what plays the thread that writes them. A disk lags, may be full, and loses the end that it has not synced.
+//! A store that is replaced stays as a previous store until a durable note supersedes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,6 +30,8 @@ pub struct Disk {
     log: Vec<Entry>,
     /// How many entries survive a power cut.
     synced: usize,
+    /// The logs of the previous stores that have records. No node reads those that were set aside, so they are dropped here.
+    previous: Vec<Vec<Entry>>,
     pub is_full: bool,
     has_refused: bool,
     /// How long a step of the writer takes at most.
@@ -43,6 +46,7 @@ impl Disk {
             id,
             log: Vec::new(),
             synced: 0,
+            previous: Vec::new(),
             is_full: false,
             has_refused: false,
             lag: 5,
@@ -65,18 +69,24 @@ impl Disk {
 
     /// The last note that is synced.
     pub fn note(&self) -> Option<&Note> {
-        self.log[..self.synced]
-            .iter()
-            .rev()
-            .find_map(|it| match it {
-                Entry::Note(note) => Some(note),
-                Entry::Record(..) | Entry::Removal(_) => None,
-            })
+        last_note(&self.log[..self.synced])
+    }
+
+    /// Begins a new store with that note.
+    fn replace(&mut self, note: Note, sets_aside: bool) {
+        let old = std::mem::replace(&mut self.log, vec![Entry::Note(note)]);
+        if old.iter().any(|it| matches!(it, Entry::Record(..))) {
+            self.previous.push(old);
+        }
+        self.previous.retain(|_| !sets_aside);
+        (self.synced, self.has_refused) = (1, false);
     }
 
     fn found(&self) -> Found {
+        let purged = |log: &Vec<Entry>| last_note(log).map_or(Epoch(0), |note| note.purged);
         let mut found = Found {
             has_refused: self.has_refused,
+            previous: self.previous.iter().map(purged).min(),
             ..Found::default()
         };
         for entry in &self.log {
@@ -88,22 +98,33 @@ impl Disk {
                 Entry::Removal(_) => {}
             }
         }
-        found
-    }
-
-    fn stocks(&self) -> Vec<Stock> {
-        let mut stocks = vec![Stock::default(); PARTS];
-        for entry in &self.log {
-            match entry {
-                Entry::Record(key, gen_, ver, data) => {
-                    stocks[part_of(key)].put(key, *gen_, *ver, data);
-                }
-                Entry::Removal(key) => stocks[part_of(key)].remove(key),
-                Entry::Note(_) => {}
+        for entry in self.previous.iter().flatten() {
+            if let Entry::Record(_, gen_, ..) = entry {
+                found.generation = found.generation.max(*gen_);
             }
         }
-        stocks
+        found
     }
+}
+
+fn last_note(log: &[Entry]) -> Option<&Note> {
+    log.iter().rev().find_map(|it| match it {
+        Entry::Note(note) => Some(note),
+        Entry::Record(..) | Entry::Removal(_) => None,
+    })
+}
+
+/// The records of a log, for each part.
+fn stocks(log: &[Entry]) -> Vec<Stock> {
+    let mut stocks = vec![Stock::default(); PARTS];
+    for entry in log {
+        match entry {
+            Entry::Record(key, gen_, ver, data) => stocks[part_of(key)].put(key, *gen_, *ver, data),
+            Entry::Removal(key) => stocks[part_of(key)].remove(key),
+            Entry::Note(_) => {}
+        }
+    }
+    stocks
 }
 
 /// A batch. One record fills it, so that a part often needs several.
@@ -130,12 +151,22 @@ pub struct Writer {
     orders: VecDeque<Effect>,
     cutting: Option<Cutting>,
     last_cut: Option<Cut>,
-    to_clear: Option<Note>,
+    /// The note of the new store, and whether the old records are set aside.
+    to_clear: Option<(Note, bool)>,
     /// The rewrite, and its first entry.
     rewrite: Option<(Rewrite, usize)>,
     has_records: bool,
     stocks: Vec<Stock>,
+    /// The same for each previous store.
+    previous: Vec<Vec<Stock>>,
     is_busy: bool,
+}
+
+impl Writer {
+    /// Whether a cut is under way.
+    pub fn is_cutting(&self) -> bool {
+        self.cutting.is_some()
+    }
 }
 
 /// A cut that is under way.
@@ -165,13 +196,19 @@ impl Cluster {
             }
             Effect::Restore {
                 has_disk,
+                has_previous,
                 has_memory,
                 off_disk,
-                ..
             } => {
                 let mut stocks = std::mem::take(&mut process.writer.stocks);
                 stocks.retain(|_| has_disk);
                 stocks.resize(PARTS, Stock::default());
+                let previous = std::mem::take(&mut process.writer.previous);
+                for previous in previous.into_iter().filter(|_| has_previous) {
+                    let both = stocks.iter_mut().zip(previous);
+                    both.for_each(|(stock, previous)| stock.merge(previous));
+                    self.count("previous stores merged");
+                }
                 for (at, stock) in stocks.into_iter().enumerate() {
                     let stock = Box::new(stock.for_part(&off_disk, has_memory));
                     self.tell_part(p, at, part::Input::Restore(stock));
@@ -184,7 +221,11 @@ impl Cluster {
             }
             Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
             Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
-            Effect::Stalled => {}
+            Effect::Stalled => {
+                let disk = self.disks.entry(process.place);
+                disk.and_modify(|disk| disk.has_refused = true);
+                self.count("stalled disks");
+            }
             Effect::AwaitQuiet | Effect::End(_) => {
                 self.books.violate("a node ends that nobody has told to")
             }
@@ -235,21 +276,27 @@ impl Cluster {
             &mut self.processes.get_mut(&p)?.writer,
             self.disks.get_mut(&place)?,
         );
-        if let Effect::Clear { note, .. } = order {
-            writer.to_clear = Some(*note);
-            return None;
+        if let Effect::Clear { note, sets_aside } = &order {
+            let was_aside = writer.to_clear.as_ref().is_some_and(|(_, it)| *it);
+            writer.to_clear = Some(((**note).clone(), *sets_aside || was_aside));
         }
-        if let Some(note) = writer.to_clear.take_if(|_| !disk.is_full) {
-            (disk.log, disk.synced, writer.rewrite) = (vec![Entry::Note(note)], 1, None);
-            disk.has_refused = false;
+        if let Some((note, sets_aside)) = writer.to_clear.take_if(|_| !disk.is_full) {
+            disk.replace(note, sets_aside);
+            writer.rewrite = None;
         }
-        let Effect::Cut(cut) = order else {
-            let is_readable = writer.to_clear.is_none();
-            writer.stocks = disk.stocks();
-            return Some(Input::Read(
-                is_readable.then(|| Box::new(disk.open().found)),
-            ));
-        };
+        if matches!(order, Effect::Read) {
+            disk.synced = disk.log.len();
+            // A full disk still has the old store, and is read as if that were replaced.
+            let mut read = disk.clone();
+            if let Some((note, _)) = writer.to_clear.clone() {
+                read.replace(note, false);
+                read.has_refused = true;
+            }
+            writer.stocks = stocks(&read.log);
+            writer.previous = read.previous.iter().map(|log| stocks(log)).collect();
+            return Some(Input::Read(Some(Box::new(read.found()))));
+        }
+        let Effect::Cut(cut) = order else { return None };
         writer.last_cut = Some((*cut).clone());
         if disk.is_full {
             disk.has_refused = true;
@@ -300,6 +347,8 @@ impl Cluster {
             return None;
         }
         disk.has_refused = false;
+        disk.previous
+            .retain(|_| !written.note.supersedes_previous());
         let has_ended =
             |(rewrite, _): &mut (Rewrite, usize)| rewrite.ends_with(cutting.cut.number, &ends);
         let rewritten = writer.rewrite.take_if(has_ended);

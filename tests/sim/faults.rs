@@ -1,6 +1,6 @@
 //! The adversary: what goes wrong, and when it ends.
 
-use statekeeper::protocol::members::{self, Status};
+use statekeeper::protocol::members::Status;
 use statekeeper::protocol::types::NodeId;
 
 use super::cluster::{Cluster, Event, Mend};
@@ -9,7 +9,7 @@ use super::process::{Leaving, Process};
 
 /// At most so many nodes run at once, at so many places.
 const NODES_MAX: usize = 7;
-const PLACES: usize = 9;
+pub(super) const PLACES: usize = 9;
 
 /// What the adversary remembers.
 #[derive(Debug, Default)]
@@ -311,7 +311,7 @@ impl Cluster {
         self.after(delay, Event::Mend(Mend::Calm));
     }
 
-    fn someone_leaves(&mut self) {
+    pub(super) fn someone_leaves(&mut self) {
         let (running, members) = self.members_running();
         if running.len() < members || members < 2 {
             return;
@@ -334,7 +334,7 @@ impl Cluster {
         self.after(delay, Event::Mend(Mend::Boot(place)));
     }
 
-    fn someone_comes(&mut self) {
+    pub(super) fn someone_comes(&mut self) {
         // Where no file outlives its process, everybody has to be on the list.
         // Where a number of nodes begins a cluster, there are never more.
         if self.processes.len() >= NODES_MAX || !self.plan.keeps_files || self.plan.by_number {
@@ -380,7 +380,7 @@ impl Cluster {
                 }
             }
             // With all folders, the nodes need no operator.
-            Mend::AcceptLoss(p) if self.plan.has_disks && !self.is_harmed => {
+            Mend::AcceptLoss(p) if self.plan.has_disks && !self.may_need_operator() => {
                 self.processes
                     .entry(p)
                     .and_modify(|it| it.is_noticed = false);
@@ -388,10 +388,7 @@ impl Cluster {
             Mend::AcceptLoss(p) => {
                 if let Some(process) = self.processes.get_mut(&p) {
                     process.is_noticed = false;
-                    self.count("losses accepted");
-                    self.note(|| format!("the operator accepts the loss at process {p}"));
-                    self.books.losses.is_accepted = true;
-                    self.members(p, members::Input::AcceptLoss { token: 2 });
+                    self.accept_loss(p);
                 }
             }
             Mend::Calm => self.network.weather.delay_max = self.plan.weather.delay_max,

@@ -48,7 +48,13 @@ impl Cluster {
         if self.plan.has_disks {
             let disk = self.disks.entry(place);
             let folder = disk.or_insert_with(|| Disk::new(FolderId(seed))).open();
-            process.members = process.members.with_folder(folder);
+            self.has_stalled |= folder.found.has_refused;
+            let mut members = process.members.with_folder(folder);
+            members = members.with_patience(self.plan.store_timeout);
+            if let Some(limit) = self.plan.give_up_after {
+                members = members.with_give_up_after(limit);
+            }
+            process.members = members;
         }
         self.processes.insert(number, process);
         self.pace_members(number);
@@ -62,6 +68,7 @@ impl Cluster {
         let Some(process) = self.processes.remove(&p) else {
             return;
         };
+        self.books.on_disk.may_miss_changes(self.now);
         // It may have died just as it began a new life, before that showed.
         self.lives.insert(process.place, process.id().incarnation);
         self.note_fault(|| {

@@ -156,7 +156,9 @@ impl Cluster {
                 self.note(|| format!("{id} founds {line} after {former:?}"));
                 self.count("clusters founded");
                 if let Some(before) = self.books.line.replace(line) {
-                    self.books.on_disk.told_at = Some(self.now);
+                    // No store of the former cluster is left, so the new one has no open loss to report.
+                    let on_disk = &mut self.books.on_disk;
+                    (on_disk.told_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
                     // One that the others voted out has nothing that they had not.
                     let latest = self.books.latest(before);
                     let knows = |other: &&Process| {

@@ -12,7 +12,7 @@
 //! [`process`] the state of one node, [`membership`], [`parts`] and [`servers`] its driver, [`server`] the handlers, and
 //! [`network`] and [`links`] the connections. [`clients`] and [`watchers`] are the load, [`calls`] what they say, [`faults`] the
 //! adversary, and [`operators`] the humans. [`invariants`] has what must hold, always or in [`calm`] times, and [`trace`] tells
-//! what happened. [`power`] plays the runs in which nodes have [`disks`].
+//! what happened. [`power`] and [`outages`] play the runs in which nodes have [`disks`], and [`ledger`] has their clients.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -24,10 +24,12 @@ pub mod disks;
 pub mod exports;
 pub mod faults;
 pub mod invariants;
+pub mod ledger;
 pub mod links;
 pub mod membership;
 pub mod network;
 pub mod operators;
+pub mod outages;
 pub mod parts;
 pub mod plan;
 pub mod power;

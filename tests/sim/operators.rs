@@ -55,6 +55,20 @@ impl Cluster {
         }
     }
 
+    /// Accepts the possible losses at that process.
+    pub fn accept_loss(&mut self, p: u64) {
+        self.count("losses accepted");
+        self.note(|| format!("the operator accepts the loss at process {p}"));
+        (self.books.losses.is_accepted, self.is_harmed) = (true, true);
+        self.books.on_disk.accepted_at = Some(self.now);
+        self.members(p, members::Input::AcceptLoss { token: 2 });
+    }
+
+    /// Whether the stores may lack something. If not, the nodes must heal without an operator, and report no loss afterwards.
+    pub fn may_need_operator(&self) -> bool {
+        self.is_harmed || self.has_stalled
+    }
+
     /// What an operator does who sees that nodes wait for others: those that will not come back are forgotten.
     pub fn forget_the_gone(&mut self) {
         let waits = self

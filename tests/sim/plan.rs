@@ -79,6 +79,10 @@ pub struct Plan {
     pub shares_machines: bool,
     /// Whether the nodes have folders.
     pub has_disks: bool,
+    /// For how long the nodes wait for one store if they have everything.
+    pub store_timeout: Millis,
+    /// After how long they give up stores that are needed.
+    pub give_up_after: Option<Millis>,
 }
 
 /// How many machines there are where nodes share them.
@@ -140,6 +144,8 @@ impl Plan {
             absence: Millis(600_000),
             shares_machines: false,
             has_disks: false,
+            store_timeout: Millis(60_000),
+            give_up_after: None,
         };
         // No dice: a further throw would deal other runs to all seeds.
         plan.shares_machines = plan.clients == 3;

@@ -191,7 +191,8 @@ pub fn wait(
     Ok(())
 }
 
-fn picture(cluster: &Cluster) -> String {
+/// Describes all nodes, for a run that is stuck.
+pub fn picture(cluster: &Cluster) -> String {
     let nodes = cluster.processes.values().map(|p| {
         let view = p.members.view();
         let names: Vec<String> = view.ids().map(|id| id.to_string()).collect();
@@ -202,12 +203,13 @@ fn picture(cluster: &Cluster) -> String {
             .map(|it| format!("{}{}", it.epoch(), if it.is_complete() { "+" } else { "-" }))
             .collect();
         format!(
-            "\n  {} {:?} {} {} {names:?} {parts:?} {:?}",
+            "\n  {} {:?} {} {} {names:?} {parts:?} {:?} {:?}",
             p.id(),
             p.members.status(p.clock(cluster.now)),
             view.cluster,
             view.epoch,
-            p.members.waits()
+            p.members.waits(),
+            p.members.possible_loss()
         )
     });
     nodes.collect()

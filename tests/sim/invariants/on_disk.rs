@@ -1,10 +1,13 @@
-//! What has reached the disks of its owner and its keepers is never taken back, unless a node says that something may be lost. So a
-//! state does not get older, a deleted server does not come back, and no version is used twice.
+//! What has reached the disks of its owner and its keepers is never taken back. So a state does not get older, a deleted server does not
+//! come back, and no version is used twice. What was acknowledged is taken back only when the nodes go on from disks that have missed it.
+//! A call whose key was unavailable is not carried out.
 //!
-//! A node may say so a moment after another one has answered. So this invariant collects what is wrong, and judges at the end.
+//! If a store was harmed, or an operator has acted, the disks may lose something. Then every member reports that until an operator accepts
+//! it. A node may report it a moment after another one has answered. So this invariant collects such losses, and judges them at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use statekeeper::protocol::outage::Loss;
 use statekeeper::protocol::types::Epoch;
 
 use super::{OpId, Verdict};
@@ -24,14 +27,24 @@ pub struct Seen {
 pub struct OnDisk {
     /// For each key, the latest state that is on its disks.
     floors: BTreeMap<usize, Seen>,
-    /// For each key, until when a deletion that was sent may be carried out.
-    deletions: BTreeMap<usize, u64>,
+    /// For each key, the last state that was read, and the changes that were acknowledged since.
+    acknowledged: BTreeMap<usize, Vec<Seen>>,
+    /// Until when a disk may have missed what its node had in memory.
+    missed_until: u64,
+    /// The same at the moment when the nodes went on from their disks last.
+    excused_until: u64,
+    /// For each key, until when each deletion that was sent may be carried out.
+    deletions: BTreeMap<usize, BTreeMap<OpId, u64>>,
+    /// The operations whose keys were unavailable.
+    rejected: BTreeSet<OpId>,
     /// The latest epoch in which a client was answered, and when.
     answered: (Epoch, u64),
     /// What is wrong, unless a loss is told after that time.
     wrong: Vec<(u64, String)>,
     /// When a loss was told last.
     pub told_at: Option<u64>,
+    /// When an operator has accepted a loss last.
+    pub accepted_at: Option<u64>,
 }
 
 impl OnDisk {
@@ -42,35 +55,54 @@ impl OnDisk {
         }
     }
 
-    /// A deletion of that key may be carried out until then.
-    pub fn may_delete(&mut self, key: usize, until: u64) {
-        let latest = self.deletions.entry(key).or_default();
-        *latest = until.max(*latest);
+    /// A client is told of its write or its deletion.
+    pub fn is_acknowledged(&mut self, change: Seen) {
+        let changes = self.acknowledged.entry(change.key).or_default();
+        changes.push(change);
     }
 
-    pub fn reads(&mut self, now: &Seen) {
-        let Some(floor) = self.floors.get(&now.key) else {
-            return;
-        };
-        let (key, log) = (now.key, &now.log);
-        let may_be_deleted = self
-            .deletions
-            .get(&key)
-            .is_some_and(|until| *until >= floor.at);
-        if let Some(op) = log.iter().find(|op| floor.deleted.contains(op)) {
-            let what = format!(
-                "key {key} was deleted, and operation {op} is back at {}",
-                now.at
-            );
-            self.wrong.push((floor.at, what));
-        } else if !log.starts_with(&floor.log) && !may_be_deleted {
-            let (had, at) = (&floor.log, now.at);
-            let what = format!(
-                "key {key} had {had:?} on disk since {}, and has {log:?} at {at}",
-                floor.at
-            );
-            self.wrong.push((floor.at, what));
+    /// A client is told that its key is unavailable.
+    pub fn is_rejected(&mut self, key: usize, op: OpId) {
+        self.rejected.insert(op);
+        self.deletions.entry(key).or_default().remove(&op);
+    }
+
+    /// That deletion may be carried out until then.
+    pub fn may_delete(&mut self, key: usize, op: OpId, until: u64) {
+        self.deletions.entry(key).or_default().insert(op, until);
+    }
+
+    /// A node dies, or its disk is too slow for its last checkpoint: a disk may lack the changes until then.
+    pub fn may_miss_changes(&mut self, until: u64) {
+        self.missed_until = self.missed_until.max(until);
+    }
+
+    /// Judges a read. `may_lose`: whether a store was harmed, or an operator has acted.
+    pub fn reads(&mut self, now: &Seen, may_lose: bool) -> Verdict {
+        let Seen { key, at, log, .. } = now;
+        if let Some(op) = log.iter().find(|op| self.rejected.contains(op)) {
+            return Err(format!(
+                "disks: key {key} was unavailable, and has operation {op}"
+            ));
         }
+        let acknowledged = self.acknowledged.insert(*key, vec![now.clone()]);
+        let floor = self.floors.get(key);
+        let lost =
+            floor.and_then(|it| Some((it.at, self.lacks(now, it, log.starts_with(&it.log))?)));
+        match lost {
+            Some((_, what)) if !may_lose => {
+                return Err(format!("disks: {what}, which was on disk"));
+            }
+            Some(lost) => self.wrong.push(lost),
+            None => {}
+        }
+        let owed = acknowledged.iter().flatten();
+        let mut owed = owed.filter(|it| it.at > self.excused_until && !may_lose);
+        let lost =
+            owed.find_map(|it| self.lacks(now, it, it.log.iter().all(|op| log.contains(op))));
+        lost.map_or(Ok(()), |what| {
+            Err(format!("disks: a stale read at {at}: {what}"))
+        })
     }
 
     /// An owner answers in that epoch.
@@ -80,6 +112,7 @@ impl OnDisk {
 
     /// A cluster goes on from its disks in that epoch.
     pub fn restores(&mut self, epoch: Epoch) {
+        self.excused_until = self.missed_until;
         let (latest, at) = std::mem::take(&mut self.answered);
         if epoch < latest {
             let what =
@@ -88,10 +121,46 @@ impl OnDisk {
         }
     }
 
-    pub fn verdict(&self) -> Verdict {
-        let mut untold = self.wrong.iter().filter(|(at, _)| self.told_at < Some(*at));
-        untold.next().map_or(Ok(()), |(_, what)| {
-            Err(format!("disks: {what}, and no node has told a loss"))
+    /// Judges the `reports` of all members after healing. `may_lose`: whether the stores may lack something.
+    pub fn verdict(&self, reports: &[&[Loss]], may_lose: bool) -> Verdict {
+        let is_reported = reports.iter().any(|it| !it.is_empty());
+        if reports.windows(2).any(|two| two[0] != two[1]) {
+            return Err(format!(
+                "disks: the members report different losses: {reports:?}"
+            ));
+        }
+        if is_reported && !may_lose {
+            return Err(format!(
+                "disks: all stores are there, and {:?} is reported",
+                reports[0]
+            ));
+        }
+        for (at, what) in &self.wrong {
+            if self.told_at < Some(*at) || !may_lose {
+                return Err(format!("disks: {what}, and no node has told a loss"));
+            }
+            if !is_reported && self.accepted_at < Some(*at) {
+                return Err(format!("disks: {what}, and the report has ended by itself"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What the state `now` has taken back of an `earlier` one. `has_log`: whether it has the operations of that one.
+    fn lacks(&self, now: &Seen, earlier: &Seen, has_log: bool) -> Option<String> {
+        let (Seen { key, at, log, .. }, since) = (now, earlier.at);
+        if let Some(op) = log.iter().find(|op| earlier.deleted.contains(op)) {
+            return Some(format!(
+                "key {key} has operation {op} at {at} after its deletion by {since}"
+            ));
+        }
+        let mut deletions = self.deletions.get(key).into_iter().flatten();
+        let is_lost = !has_log && !deletions.any(|(_, until)| *until >= since);
+        is_lost.then(|| {
+            format!(
+                "key {key} has {log:?} at {at}, and had {:?} at {since}",
+                earlier.log
+            )
         })
     }
 }

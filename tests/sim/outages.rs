@@ -1,0 +1,328 @@
+//! One run in which more nodes are away than the backups cover, although no store is harmed. They are killed, paused or cut off, also in
+//! the middle of a join or a leave. They return one by one, and more goes wrong meanwhile.
+
+mod scenes;
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::types::Millis;
+
+use super::cluster::{Cluster, Event, Mend};
+use super::faults::PLACES;
+use super::ledger::{Run, is_whole};
+use super::network::{Place, Weather};
+use super::run::{Counts, Failure, judged, picture};
+
+/// How many keys there are.
+const KEYS: usize = 12;
+
+/// What most runs have in the place of the minute for which the nodes wait for one store.
+const SHORT_MINUTE: Millis = Millis(5_000);
+
+/// One run.
+pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
+    let mut cluster = Cluster::new(seed, planted, traced);
+    let (plan, dice) = (&mut cluster.plan, &mut cluster.dice);
+    (plan.backups, plan.nodes) = match dice.between(0, 10) {
+        0 => (2, 7),
+        1 => (1, 7),
+        2 | 3 => (1, 6),
+        _ => (1, 5),
+    };
+    plan.rests = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
+    plan.on_possible_loss = match dice.percent(15) {
+        true => OnPossibleLoss::Refuse,
+        false => OnPossibleLoss::Continue,
+    };
+    if !dice.percent(3) {
+        plan.store_timeout = SHORT_MINUTE;
+    }
+    plan.give_up_after = dice.percent(10).then_some(Millis(7_000));
+    let mut outages = Outages {
+        has_operator: dice.percent(20),
+        returns: Vec::new(),
+        run: Run::new(cluster, KEYS),
+    };
+    let end = outages.play();
+    judged(outages.run.cluster, end)
+}
+
+struct Outages {
+    run: Run,
+    /// Whether an operator gives up the missing stores at times.
+    has_operator: bool,
+    /// When the node at a place is back.
+    returns: Vec<(u64, Place)>,
+}
+
+impl Outages {
+    fn play(&mut self) -> Result<(), String> {
+        self.run.form()?;
+        self.pass(1_500, 3_000)?;
+        if self.run.cluster.dice.percent(12) {
+            self.lose_one_for_good()?;
+        } else {
+            self.outage()?;
+            if self.run.cluster.dice.percent(30) {
+                self.pass(0, 3_000)?;
+                self.outage()?;
+            }
+        }
+        self.run.heal()?;
+        self.accept_late()
+    }
+
+    /// Too many nodes go, and come back.
+    fn outage(&mut self) -> Result<(), String> {
+        if self.run.cluster.dice.percent(50) {
+            self.change_members();
+            self.await_views()?;
+        }
+        let cluster = &mut self.run.cluster;
+        for _ in 0..=cluster.plan.backups + usize::from(cluster.dice.percent(15)) {
+            self.take_away();
+            match self.run.cluster.dice.between(0, 6) {
+                0 => self.pass(0, 1_000)?,
+                1 => self.await_views()?,
+                _ => {}
+            }
+        }
+        let is_stormy = self.run.cluster.dice.percent(60);
+        let mut faults_left = if is_stormy { 4 } else { 0 };
+        while let Some((at, place)) = self.returns.iter().copied().min() {
+            let cluster = &mut self.run.cluster;
+            let (left, pause) = (
+                at.saturating_sub(cluster.now),
+                cluster.dice.between(200, 6_000),
+            );
+            self.run.pass(left.min(pause))?;
+            if pause < left {
+                self.operate();
+            } else {
+                self.returns.retain(|it| *it != (at, place));
+                self.run.cluster.mend(Mend::Boot(place));
+            }
+            if faults_left > 0 && self.run.cluster.dice.percent(50) {
+                faults_left -= 1;
+                match pause < left {
+                    true => self.further_fault(),
+                    false => self.fail_at_return(place)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Too many nodes of a calm cluster die, and all but one come back. After their minute, the others serve all keys without an operator.
+    fn lose_one_for_good(&mut self) -> Result<(), String> {
+        let is_durable = |cluster: &Cluster| {
+            let epoch = cluster.latest().map(|it| it.members.view().epoch);
+            let mut bases = cluster.disks.values().map(|it| Some(it.note()?.base));
+            is_whole(cluster) && bases.all(|base| base == epoch)
+        };
+        self.run.pass_until(20_000, is_durable)?;
+        let cluster = &mut self.run.cluster;
+        let is_owed = is_durable(cluster);
+        let first = cluster.dice.between(0, cluster.plan.nodes as u64) as usize;
+        let places = (first..=first + cluster.plan.backups).map(|it| it % cluster.plan.nodes);
+        let places = Vec::from_iter(places);
+        places.iter().for_each(|place| self.kill(*place));
+        for place in &places[1..] {
+            self.pass(500, 6_000)?;
+            self.run.cluster.boot(*place);
+        }
+        let cluster = &mut self.run.cluster;
+        cluster.network.weather = Weather::CALM;
+        let timeout = cluster.plan.store_timeout.0 + 30_000;
+        self.run.pass_until(timeout, is_whole)?;
+        if is_whole(&self.run.cluster) {
+            self.run.cluster.count("stores that stay away");
+            self.run.read_all()?;
+        } else if is_owed && !self.run.cluster.may_need_operator() {
+            let picture = picture(&self.run.cluster);
+            return Err(format!(
+                "keys wait for one store beyond its minute: {picture}"
+            ));
+        }
+        self.run.cluster.boot(places[0]);
+        Ok(())
+    }
+
+    /// A report outlasts a join and a cold start, and ends on all members when an operator accepts the loss at one.
+    fn accept_late(&mut self) -> Result<(), String> {
+        let reported = |cluster: &Cluster| {
+            let reports = cluster
+                .processes
+                .values()
+                .map(|it| it.members.possible_loss());
+            Vec::from_iter(reports.map(<[_]>::to_vec))
+        };
+        let open = reported(&self.run.cluster).pop().unwrap_or_default();
+        if open.is_empty() {
+            return Ok(());
+        }
+        self.run.cluster.count("losses that stay open");
+        self.run.idle(1_500, |_| false)?;
+        self.run.cluster.someone_comes();
+        if self.run.cluster.dice.percent(50) {
+            self.run.cut_power();
+        }
+        self.run.heal()?;
+        let cluster = &mut self.run.cluster;
+        let now = reported(cluster);
+        if !now
+            .iter()
+            .all(|it| open.iter().all(|loss| it.contains(loss)))
+        {
+            return Err(format!(
+                "nobody has accepted {open:?}, and the reports are {now:?}"
+            ));
+        }
+        let running = Vec::from_iter(cluster.processes.keys().copied());
+        let p = cluster.dice.pick(&running).unwrap_or_default();
+        cluster.accept_loss(p);
+        match self
+            .run
+            .idle(5_000, |it| reported(it).iter().all(Vec::is_empty))?
+        {
+            true => Ok(()),
+            false => Err(format!(
+                "an accepted loss is reported: {}",
+                picture(&self.run.cluster)
+            )),
+        }
+    }
+
+    /// A node joins, leaves or restarts.
+    fn change_members(&mut self) {
+        let cluster = &mut self.run.cluster;
+        match cluster.dice.between(0, 3) {
+            0 => cluster.someone_comes(),
+            1 => cluster.someone_leaves(),
+            _ => {
+                let delay = cluster.dice.between(10, 1_000);
+                if let Some(place) = self.somebody() {
+                    self.kill(place);
+                    self.run
+                        .cluster
+                        .after(delay, Event::Mend(Mend::Boot(place)));
+                }
+            }
+        }
+    }
+
+    /// A node is killed, paused or cut off for up to three of the run's minutes.
+    fn take_away(&mut self) {
+        let Some(place) = self.somebody() else { return };
+        let cluster = &mut self.run.cluster;
+        let time = cluster
+            .dice
+            .between(2_000, 3 * cluster.plan.store_timeout.0);
+        let until = cluster.now + time;
+        self.returns.push((until, place));
+        match cluster.dice.between(0, 4) {
+            0 => {
+                cluster.note_fault(|| format!("the node at {place} is paused until {until}"));
+                let there = cluster
+                    .processes
+                    .values_mut()
+                    .filter(|it| it.place == place);
+                there.for_each(|it| it.paused_until = until);
+            }
+            1 => {
+                cluster.note_fault(|| format!("the node at {place} is cut off until {until}"));
+                let others = (0..PLACES).filter(|other| *other != place);
+                let pairs = Vec::from_iter(others.flat_map(|it| [(place, it), (it, place)]));
+                pairs.iter().for_each(|(a, b)| cluster.network.cut(*a, *b));
+                cluster.after(time, Event::Mend(Mend::Cuts(pairs)));
+            }
+            _ => self.kill(place),
+        }
+    }
+
+    fn further_fault(&mut self) {
+        match self.run.cluster.dice.between(0, 8) {
+            0 | 1 => self.take_away(),
+            2 | 3 => self.run.cut_power(),
+            4 => {
+                let until = self.run.cluster.now + 5_000;
+                let place = self.somebody().unwrap_or_default();
+                self.run.lag(place, until);
+            }
+            _ => self.change_members(),
+        }
+    }
+
+    /// The node that comes back dies again, or something else goes wrong while its store is merged.
+    fn fail_at_return(&mut self, place: Place) -> Result<(), String> {
+        self.await_views()?;
+        let cluster = &mut self.run.cluster;
+        if cluster.dice.percent(50) {
+            cluster.count("deaths at the return");
+            let again = cluster.now + cluster.dice.between(100, 8_000);
+            self.returns.push((again, place));
+            self.kill(place);
+        } else {
+            self.further_fault();
+        }
+        Ok(())
+    }
+
+    /// The operator may lose patience.
+    fn operate(&mut self) {
+        let cluster = &mut self.run.cluster;
+        let waiting = cluster
+            .processes
+            .values()
+            .filter(|it| it.paused_until < cluster.now && !it.members.waits().is_empty());
+        let waiting = Vec::from_iter(waiting.map(|it| it.number));
+        let Some(p) = cluster.dice.pick(&waiting).filter(|_| self.has_operator) else {
+            return;
+        };
+        if cluster.dice.percent(50) {
+            cluster.accept_loss(p);
+        } else {
+            cluster.count("missing nodes forgotten");
+            cluster.forget_the_gone();
+        }
+    }
+
+    /// The place of a node that runs, and is not away.
+    fn somebody(&mut self) -> Option<Place> {
+        let cluster = &mut self.run.cluster;
+        let places = cluster.processes.values().map(|it| it.place);
+        let is_there = |place: &Place| self.returns.iter().all(|(_, away)| away != place);
+        cluster.dice.pick(&Vec::from_iter(places.filter(is_there)))
+    }
+
+    /// The process at that place ends, and at times its machine loses its power.
+    fn kill(&mut self, place: Place) {
+        let cluster = &mut self.run.cluster;
+        let Some(p) = cluster.at(place).map(|it| it.number) else {
+            return;
+        };
+        let (loses_power, dice) = (cluster.dice.percent(50), cluster.dice.roll());
+        cluster.kill(p, loses_power);
+        if loses_power {
+            cluster
+                .disks
+                .entry(place)
+                .and_modify(|it| it.cut_power(dice));
+        }
+    }
+
+    /// Lets the clients work until some nodes have installed a view, and perhaps a moment longer.
+    fn await_views(&mut self) -> Result<(), String> {
+        let views = |cluster: &Cluster| cluster.counts.get("views installed").copied();
+        let wanted = views(&self.run.cluster).unwrap_or(0) + self.run.cluster.dice.between(1, 10);
+        self.run.pass_until(4_000, |it| views(it) >= Some(wanted))?;
+        let most = self.run.cluster.dice.pick(&[0, 60, 600]);
+        self.pass(0, most.unwrap_or_default())
+    }
+
+    /// Lets the clients work for a time between these.
+    fn pass(&mut self, least: u64, most: u64) -> Result<(), String> {
+        let time = self.run.cluster.dice.between(least, most);
+        self.run.pass(time)
+    }
+}
