@@ -34,7 +34,7 @@ pub(crate) use place::Place;
 pub(crate) use refusal::Refusal;
 pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use room::Limit;
-pub(crate) use stopped::{find_stores, read_store};
+pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::{Contents, Damage, Store, old_stores};
 
 /// How an operator gets the records of stopped stores into a cluster.

@@ -378,12 +378,14 @@ impl MembersActor {
                 Effect::Founded { former: None } => {
                     info!(target: journal::TARGET, node = %self.shared.name,
                         "founds a cluster, which begins empty");
+                    self.warn_of_unused_stores();
                 }
                 Effect::Founded {
                     former: Some(epoch),
                 } => {
                     warn!(target: journal::TARGET, node = %self.shared.name, epoch = epoch.0,
                         "founds a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
+                    self.warn_of_unused_stores();
                 }
                 Effect::Left => {
                     self.pass_last_note(s);
@@ -399,6 +401,22 @@ impl MembersActor {
             }
         }
         s.effects = effects;
+    }
+
+    /// Names the stores with records beside which a cluster begins empty. The search reads files, so it has a thread of its own.
+    fn warn_of_unused_stores(&self) {
+        let shared = self.shared.clone();
+        tokio::task::spawn_blocking(move || {
+            for store in shared
+                .writer()
+                .map(|it| it.unused_stores())
+                .unwrap_or_default()
+            {
+                let store = store.display();
+                warn!(target: journal::TARGET, node = %shared.name,
+                    "the new cluster does not use the records in {store}; to get them, run 'statekeeper --export-stores {store} > FILE' and type 'import FILE'");
+            }
+        });
     }
 
     /// Gives the disk the note for its last cut.

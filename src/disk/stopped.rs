@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use super::batch::Entry;
 use super::error::{Error, at};
-use super::place::is_locked;
+use super::place::{Label, is_locked};
 use super::store::{Contents, files, read};
+use crate::protocol::types::FolderId;
 
 /// Every directory of records in `path`, in the order of their names.
 ///
@@ -33,6 +34,11 @@ pub(crate) fn find_stores(path: &Path) -> Result<Vec<PathBuf>, Error> {
 /// A later release wrote a file, or the system refuses. `take` may have got some entries by then.
 pub(crate) fn read_store(dir: &Path, take: impl FnMut(&Entry<'_>)) -> Result<Contents, Error> {
     Ok(read::all(dir, take)?.1)
+}
+
+/// The id of the `NAME.disk` that has this directory of records. A manifest knows the members by these ids.
+pub(crate) fn id_of_store(dir: &Path) -> Option<FolderId> {
+    Some(Label::read(&dir.join("..")).ok()??.id)
 }
 
 /// Adds `dir` if it has files of records, or else such directories up to `depth` levels below it.

@@ -11,14 +11,14 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::call::Version;
 use crate::disk::{self, Entry};
 use crate::protocol::disks::{Note, Seat};
+use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_blank;
-use crate::protocol::types::{FolderId, Key, KeyRef, Kind};
+use crate::protocol::types::{FolderId, Key, KeyRef, Kind, NodeId};
 
 use super::saved::Saved;
 
@@ -94,7 +94,7 @@ impl Merge {
         stores.filter(move |it| it.records > 0 && Some(it.note.purged) < horizon)
     }
 
-    /// The names of the last members of which no current, undamaged store is here.
+    /// The names of the last members, and of those that an outage waits for, of which no current, undamaged store is here.
     pub fn absent(&self) -> BTreeSet<String> {
         let latest = self.latest();
         let is_here = |seat: &&Seat| {
@@ -104,7 +104,9 @@ impl Merge {
             })
         };
         let absent = self.members().filter(|seat| !is_here(seat));
-        absent.map(|seat| seat.life.name.to_string()).collect()
+        let absent = absent.map(|seat| &seat.life);
+        let absent = absent.chain(self.absent_in_outages());
+        absent.map(|life| life.name.to_string()).collect()
     }
 
     /// Whether the backups cover the absent members.
@@ -157,7 +159,7 @@ impl Merge {
             written_ms: contents.written_ms,
             is_damaged: contents.found.is_damaged,
             note: contents.found.note,
-            id: id_around(&dir),
+            id: disk::id_of_store(&dir),
             dir,
         });
         for (key, copy) in own {
@@ -193,6 +195,21 @@ impl Merge {
         let notes = self.stores.iter().map(|it| &it.note);
         let latest = notes.max_by_key(|note| (note.epoch, note.base));
         latest.expect("each path has a store, and there is a path")
+    }
+
+    /// The members that an open outage waits for, and whose stores are not here either.
+    fn absent_in_outages(&self) -> impl Iterator<Item = &NodeId> {
+        self.latest().outages.iter().flat_map(move |outage| {
+            let is_here = move |absent: &&Absent| {
+                self.stores.iter().any(|it| {
+                    let is_current =
+                        it.note.epoch >= outage.base && it.note.changes >= absent.changes;
+                    it.id == absent.folder && is_current && !it.is_damaged
+                })
+            };
+            let absent = outage.absent.iter().filter(move |it| !is_here(it));
+            absent.map(|it| &it.life)
+        })
     }
 
     /// The members with a disk in the latest view, and those before it whose records were not yet re-replicated.
@@ -237,13 +254,6 @@ fn read_copies(
             take(key.to_key(), copy);
         }
     })
-}
-
-/// The id in the label of the `NAME.disk` that has this store. A manifest knows the members by these ids.
-fn id_around(store: &Path) -> Option<FolderId> {
-    let label = fs::read_to_string(store.join("../folder")).ok()?;
-    let id = label.lines().find_map(|line| line.strip_prefix("id "))?;
-    u64::from_str_radix(id, 16).ok().map(FolderId)
 }
 
 fn advice(error: disk::Error) -> String {

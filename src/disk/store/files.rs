@@ -11,7 +11,7 @@ const SUFFIX: &str = ".records";
 
 /// The files that count.
 #[derive(Debug)]
-pub(in crate::disk) struct Files {
+pub(in super::super) struct Files {
     /// The id for the heads of new files. It is never 0.
     pub(super) store: u64,
     /// The number of the first one.
@@ -71,12 +71,12 @@ impl Files {
 }
 
 /// The file of that number. It has zeros in front, so that people see the files in order.
-pub(in crate::disk) fn path(dir: &Path, number: u64) -> PathBuf {
+pub(in super::super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}{SUFFIX}"))
 }
 
 /// The numbers of all files, in order.
-pub(in crate::disk) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
+pub(in super::super) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
     let mut numbers = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(numbers),

@@ -76,15 +76,15 @@ impl fmt::Display for Damage {
 
 /// A file, as far as its first bytes tell.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::disk) struct Listed {
-    pub(in crate::disk) number: u64,
+pub(in super::super) struct Listed {
+    pub(in super::super) number: u64,
     /// None if it is cut off or damaged.
-    pub(in crate::disk) head: Option<Head>,
-    pub(in crate::disk) has_frames: bool,
+    pub(in super::super) head: Option<Head>,
+    pub(in super::super) has_frames: bool,
 }
 
 /// Passes all intact entries of the store in `dir` to `take`, oldest first.
-pub(in crate::disk) fn all(
+pub(in super::super) fn all(
     dir: &Path,
     mut take: impl FnMut(&Entry<'_>),
 ) -> Result<(Files, Contents), Error> {
@@ -140,7 +140,7 @@ pub(in crate::disk) fn all(
 }
 
 /// All files in `dir`, in order.
-pub(in crate::disk) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
+pub(in super::super) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
     let look = |number| {
         let (path, mut bytes) = (path(dir, number), Vec::new());
         let read = File::open(&path).map(|file| file.take(HEAD_LEN as u64 + 1));

@@ -152,7 +152,7 @@ pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
 }
 
 /// The previous stores in the `NAME.disk` at `disk`, oldest first.
-pub(in crate::disk) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(in super::super) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
     let previous = numbered(disk, PREVIOUS)?.into_iter();
     Ok(previous.map(|(_, dir)| dir).collect())
 }
@@ -179,7 +179,7 @@ fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Erro
 }
 
 /// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
-pub(in crate::disk) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
+pub(in super::super) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
     let trash = disk.join(TRASH);
     remove(&trash)?;
     rename(store, &trash)?;

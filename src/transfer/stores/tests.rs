@@ -1,5 +1,7 @@
 //! Which copy wins, with stores that are written entry by entry.
 
+use std::fs;
+
 use tempfile::{TempDir, tempdir};
 
 use super::*;
@@ -35,7 +37,7 @@ fn write(data: &TempDir, node: &str, note: &Note, fill: impl FnOnce(&mut Batch))
     store.open().expect("it opens");
     let mut batch = Batch::of_note(note);
     fill(&mut batch);
-    store.write(&batch).expect("it is written");
+    store.write(&mut batch).expect("it is written");
     store.close().expect("it is closed");
 }
 
