@@ -4,9 +4,9 @@
 //! temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that `cargo bench --bench scale --no-run` prints
-//! in a clone of that release.
+//! in a clone of that release. `--old-has-disks` gives that release disks too, so that the result is the difference between the releases.
 //!
-//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old PATH] [--control] [--start]`
+//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old PATH [--old-has-disks]] [--control] [--start]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
@@ -34,13 +34,13 @@ fn main() -> ExitCode {
 
 fn drive() -> Res<()> {
     let values = [&pairs::OPTIONS[..], &["--old"]].concat();
-    let options = Options::parse(&values, &["--control", "--start"])?;
+    let options = Options::parse(&values, &["--control", "--start", "--old-has-disks"])?;
     if options.has("--start") {
         return start_of_all();
     }
     let without = Mode {
         program: options.text("--old").map(|it| &*PathBuf::from(it).leak()),
-        ..mode(false)
+        ..mode(options.has("--old-has-disks"))
     };
     pairs::compare(&options, [without, mode(true)], "disks")
 }

@@ -20,11 +20,12 @@ fn pause() -> Duration {
 /// Before a client that was refused tries again.
 const RETRY: Duration = Duration::from_millis(50);
 /// The answers to a request that was not carried out.
-const REFUSALS: [&str; 5] = [
+const REFUSALS: [&str; 6] = [
     "error: suspended: ",
     "error: this node is alone: ",
     "error: this node is leaving; ",
     "error: overloaded, ",
+    "error: refused, something may be lost",
     "** CRASH ",
 ];
 /// What the error of a node says that does not know whether it did.

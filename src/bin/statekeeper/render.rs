@@ -228,9 +228,9 @@ pub(crate) fn lines(text: &impl ToString) -> Vec<String> {
 /// there is always a last line.
 pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
     let lines = match answer {
-        Ok(lines) if lines.is_empty() => &[String::new()],
-        Ok(lines) => lines.as_slice(),
-        Err(line) => std::slice::from_ref(line),
+        Ok(lines) if lines.is_empty() => vec![""],
+        Ok(lines) => lines.iter().map(String::as_str).collect(),
+        Err(text) => text.split('\n').collect(),
     };
     let last = lines.len() - 1;
     let mark = |at| if at == last { ':' } else { '-' };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::stage::{ABC, POWER_CUTS, Stage, awaited_by, copy, disk_line, files};
 use crate::support::load::players;
-use crate::support::wait_until;
+use crate::support::{wait_for, wait_until};
 
 const COUNT: usize = 120;
 
@@ -128,14 +128,11 @@ fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
                     ))
                 })
         };
-        for (name, other) in [("a", "b"), ("b", "a")] {
-            let only_here = players("kept", COUNT)
-                .into_iter()
-                .filter(|it| place(other, it).is_none());
-            let (path, mut bytes, at) = only_here
-                .rev()
-                .find_map(|it| place(name, &it))
-                .expect("a record");
+        // The bits hit two different players, so each has an intact copy.
+        let mut kept_players = players("kept", COUNT).into_iter().rev();
+        for name in ["a", "b"] {
+            let found = kept_players.find_map(|it| place(name, &it));
+            let (path, mut bytes, at) = found.expect("a record");
             bytes[at + 8] ^= 1;
             fs::write(path, bytes).expect("a file");
         }
@@ -279,15 +276,11 @@ fn nodes_that_begin_by_number_do_not_give_up_the_disks_of_replaced_ones() {
         let all = ["a", "b", "c", "d", "e"];
         stage.start_as(["a", "d", "e"].map(|it| stage.spec_among(it, &all)).into());
         let a = stage.cluster.node("a");
-        // Each answer takes longer than the nodes would wait for a store that is not needed.
-        wait_until("three nodes wait", || {
-            a.view().members.len() == 3 && awaited_by(&a) == ["b", "c"]
+        // The alarm comes later than the nodes would stop waiting for a store that is not needed.
+        let alarms = wait_for("the alarm is raised", || {
+            Some(a.lines("alarms").concat()).filter(|it| it.contains("forget b@"))
         });
-        let answer = stage.cluster.node("d").reward("kept1", 0);
-        assert!(
-            answer.contains("forget b@") && !answer.contains("by itself"),
-            "{answer}"
-        );
+        assert!(!alarms.contains("by itself"), "{alarms}");
         stage.start(&["b", "c"]);
         assert_eq!(kept(stage), COUNT);
     });

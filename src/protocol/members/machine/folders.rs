@@ -13,11 +13,16 @@ impl Members {
     /// The nodes that this one waits for because of a folder, and why.
     pub fn waits(&self) -> Vec<(NodeName, Wait)> {
         let (facts, folders) = (&self.facts, self.folders());
+        let twins = folders.twins().filter(|_| facts.view.members.len() == 1);
+        let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), Wait::HasSameFolder)));
         if let Role::Follows(leader) = &facts.role {
             let view = self.greetings.of(leader).and_then(|it| it.view.as_ref());
             let twin = view.and_then(|view| twin_of(&facts.me, view));
             let twin = twin.filter(|twin| facts.links.contains(&twin.id));
-            return Vec::from_iter(twin.map(|it| (it.id.name.clone(), Wait::HasSameFolder)));
+            return match twin {
+                Some(twin) => vec![(twin.id.name.clone(), Wait::HasSameFolder)],
+                None => waits,
+            };
         }
         let wait = |(life, why): (NodeId, Absence)| {
             // A member that still reads may have shown nothing yet, or what it had before it joined.
@@ -29,11 +34,7 @@ impl Members {
             };
             (life.name, wait)
         };
-        let mut waits = Vec::from_iter(self.awaited().into_iter().map(wait));
-        if facts.view.members.len() == 1 {
-            let twins = folders.twins().map(|id| id.name.clone());
-            waits.extend(twins.map(|name| (name, Wait::HasSameFolder)));
-        }
+        waits.extend(self.awaited().into_iter().map(wait));
         if waits.is_empty() && facts.view.waits() {
             waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
