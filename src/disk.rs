@@ -16,8 +16,10 @@
 //! `protocol/disks.rs` decides what is written when. This module knows no rule of the cluster.
 
 mod batch;
+mod dir;
 mod error;
 mod file;
+mod layout;
 mod newest;
 mod place;
 mod refusal;
@@ -30,12 +32,13 @@ mod tests;
 
 pub(crate) use batch::{Batch, Entry};
 pub(crate) use error::Error;
+pub(crate) use layout::old_stores;
 pub(crate) use place::Place;
 pub(crate) use refusal::Refusal;
 pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use room::Limit;
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
-pub(crate) use store::{Contents, Damage, Store, old_stores};
+pub(crate) use store::{Contents, Damage, Store};
 
 /// How an operator gets the records of stopped stores into a cluster.
 pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE', then 'import FILE'";

@@ -11,8 +11,8 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::dir::write_whole;
 use super::error::Error;
-use super::place::write_whole;
 
 pub(super) const NAME: &str = "newest";
 

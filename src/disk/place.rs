@@ -1,37 +1,21 @@
 //! Finds the folder of a node in the data directory, and locks it.
 //!
-//! ```text
-//!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last
-//!   NAME.disk/records/     the store
-//!   NAME.disk/previous-1/  the store before it, until all copies are durable again
-//!   NAME.disk/aside-1/     records that the cluster has gone on without
-//! ```
 //! NAME is without the host, since a container gets a new one at each start. Several nodes of one name may share a data directory, and
 //! then have `NAME~2.disk` and so on. A node takes the folder that it had last, or else one that no running node has. Of these it takes
 //! the one that was written last: the others may be of nodes that have left the cluster, which would wait for the folders of its members.
 
 use std::cmp::Reverse;
-use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use super::dir::{create, is_file_of, modified, private_file};
 use super::error::{Error, at};
-use super::file::later_format;
+use super::layout::{LABEL, LOCK, Label, RECORDS, delete_store};
 use super::restores::{check_unmixed, is_unknown_to_others};
-use super::store::{delete_store, files};
+use super::store::files;
 use crate::protocol::types::{FolderId, NodeName};
-
-const TITLE: &str = "statekeeper folder, format ";
-
-/// The names in a folder: the directory of the store, the [`Label`], and the file that a node locks.
-pub(super) const RECORDS: &str = "records";
-pub(super) const LABEL: &str = "folder";
-const LOCK: &str = "lock";
-
-/// The line of a label that stands for [`Label::has_newest`].
-const HAS_NEWEST: &str = "records/newest names the newest file";
 
 /// The most folders of one name.
 const FOLDERS_MAX: usize = 1_024;
@@ -166,69 +150,6 @@ impl Place {
     }
 }
 
-/// The file that names a folder.
-#[derive(PartialEq, Eq, Debug)]
-pub(super) struct Label {
-    pub(super) id: FolderId,
-    /// The node that had the folder last.
-    pub(super) node: String,
-    /// Whether a release has written it that keeps the file `newest` up to date.
-    pub(super) has_newest: bool,
-}
-
-impl Label {
-    /// None if there is no such file, or it is damaged. The folder then gets a new id, and counts as another one.
-    pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
-        let path = dir.join(LABEL);
-        if !path.is_file() {
-            return Ok(None);
-        }
-        let mut bytes = Vec::new();
-        let read = File::open(&path).and_then(|file| file.take(4_096).read_to_end(&mut bytes));
-        read.map_err(at("read", &path))?;
-        if let Some(format) = later_format(&bytes, TITLE) {
-            return Err(Error::Later { path, format });
-        }
-        let text = String::from_utf8_lossy(&bytes);
-        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-        let id = value("id ").and_then(|id| u64::from_str_radix(id, 16).ok());
-        let node = value("node ").unwrap_or_default().to_owned();
-        let has_newest = value(HAS_NEWEST).is_some();
-        Ok(id.map(FolderId).map(|id| Self {
-            id,
-            node,
-            has_newest,
-        }))
-    }
-
-    fn write(&self, dir: &Path) -> Result<(), Error> {
-        let (id, node) = (self.id.0, &self.node);
-        let text = format!("{TITLE}1\nid {id:016x}\nnode {node}\n{HAS_NEWEST}\n");
-        write_whole(dir, LABEL, &text)
-    }
-}
-
-/// Writes a small file in `dir` durably. A crash leaves the old text or the new one.
-pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
-    let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
-    let write = || {
-        let mut file = private_file().truncate(true).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        sync_dir(dir)
-    };
-    write().map_err(at("write", &path))
-}
-
-/// Deletes a file, if it is there.
-pub(super) fn delete(path: &Path) -> Result<(), Error> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        deleted => deleted.map_err(at("delete", path)),
-    }
-}
-
 /// Locks a folder, and creates it if there is none.
 fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     create(dir)?;
@@ -246,52 +167,10 @@ fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     Ok(lock)
 }
 
-/// Whether a running node uses the `NAME.disk` at `dir`. This creates no file.
-pub(super) fn is_locked(dir: &Path) -> bool {
-    let lock = File::open(dir.join(LOCK));
-    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
-}
-
-/// Whether a path leads to the file that is open.
-pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
-    let id = |it: &Metadata| (it.dev(), it.ino());
-    open.metadata().is_ok_and(|open| id(&open) == id(found))
-}
-
-/// The options for a file that is created if it is missing, and that only this user can read.
-pub(super) fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.create(true).write(true).mode(0o600);
-    options
-}
-
-/// Brings the names in a directory to the disk.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    match File::open(dir)?.sync_all() {
-        // Some file systems have no fsync for directories, and say EINVAL. PostgreSQL ignores that, too.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-        synced => synced,
-    }
-}
-
 /// When the records in a folder were written last. None if it has none.
 fn last_written(dir: &Path) -> Option<SystemTime> {
     let records = dir.join(RECORDS);
     let numbers = files::numbers(&records).ok()?.into_iter();
     let times = numbers.filter_map(|number| modified(&files::path(&records, number)));
     times.max()
-}
-
-pub(super) fn modified(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).ok()?.modified().ok()
-}
-
-/// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.
-pub(super) fn create(dir: &Path) -> Result<(), Error> {
-    match DirBuilder::new().mode(0o700).create(dir) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created
-            .and_then(|()| dir.parent().map_or(Ok(()), sync_dir))
-            .map_err(at("create", dir)),
-    }
 }

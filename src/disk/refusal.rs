@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
-use super::place::{delete, private_file, sync_dir};
+use super::dir::{delete, private_file, sync_dir};
 use crate::sync::lock;
 
 const NAME: &str = "refused";

@@ -4,10 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::dir::modified;
 use super::error::Error;
+use super::layout::{LABEL, Label, RECORDS, is_locked, old_stores, previous_stores};
 use super::newest::{self, Newest};
-use super::place::{LABEL, Label, RECORDS, is_locked, modified};
-use super::store::{files, old_stores, previous_stores, read};
+use super::store::{files, read};
 use crate::protocol::disks::Seat;
 use crate::protocol::types::NodeName;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::batch::Entry;
 use super::error::{Error, at};
-use super::place::{Label, is_locked};
+use super::layout::{Label, is_locked};
 use super::store::{Contents, files, read};
 use crate::protocol::types::FolderId;
 

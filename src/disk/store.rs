@@ -10,18 +10,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch::{Batch, Entry};
+use super::dir::{delete, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
 use super::file::{self, FRAME_LEN, HEAD_LEN, Head, Stamp};
 use super::newest::Newest;
-use super::place::{Place, delete, is_file_of, private_file, sync_dir};
+use super::place::Place;
 use super::refusal::Refusal;
 use super::room::Limit;
 use crate::clock;
 use files::Files;
 
 pub(crate) use read::{Contents, Damage};
-pub(crate) use replace::old_stores;
-pub(super) use replace::{delete_store, previous_stores};
 
 /// A file with so many bytes gets no more.
 const FILE_FULL: u64 = 64 << 20;

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::{TempDir, tempdir};
 
+use super::dir::private_file;
 use super::file::{FRAME_LEN, HEAD_LEN};
-use super::place::private_file;
 use super::{Batch, Contents, Entry, Error, Limit, Place, Store};
 use crate::protocol::disks::Note;
 use crate::protocol::engine::Records as _;

@@ -9,25 +9,21 @@
 //! A *previous* store counts at a cold start, until a note supersedes it. A store that is *set aside* is only for an operator, and no
 //! node deletes it. Neither counts against the limit, so that a restart cures a store at its limit.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use super::files::{self, Files};
 use super::{Store, create_file, stamp};
 use crate::disk::batch::Batch;
+use crate::disk::dir::{create, remove, rename};
 use crate::disk::error::{Error, at};
 use crate::disk::file::{self, FRAME_LEN, HEAD_LEN, Head};
+use crate::disk::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::disk::newest::Newest;
-use crate::disk::place::{create, sync_dir};
 use crate::protocol::disks::Note;
 
 const NEW: &str = "records.new";
-const TRASH: &str = "trash";
-
-/// The names of old stores begin so, and end with a number.
-const PREVIOUS: &str = "previous-";
-const ASIDE: &str = "aside-";
 
 impl Store {
     /// Puts a store that has only this note in the place of this one. Returns the stores that it has set aside.
@@ -142,58 +138,5 @@ impl Store {
         (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
         self.has_failed_sync = false;
         Ok(moved)
-    }
-}
-
-/// The previous and the set-aside stores in the `NAME.disk` at `disk`, as far as it can be read.
-pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
-    let old = [ASIDE, PREVIOUS].map(|prefix| numbered(disk, prefix).unwrap_or_default());
-    old.into_iter().flatten().map(|(_, dir)| dir).collect()
-}
-
-/// The previous stores in the `NAME.disk` at `disk`, oldest first.
-pub(in super::super) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
-    let previous = numbered(disk, PREVIOUS)?.into_iter();
-    Ok(previous.map(|(_, dir)| dir).collect())
-}
-
-/// The directories in `disk` with that prefix, in the order of their numbers.
-fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
-    let mut dirs = Vec::new();
-    for entry in fs::read_dir(disk).map_err(at("read", disk))? {
-        let entry = entry.map_err(at("read", disk))?;
-        let name = entry.file_name();
-        let digits = name.to_str().and_then(|name| name.strip_prefix(prefix));
-        let number = digits.and_then(|digits| digits.parse().ok());
-        dirs.extend(number.map(|number| (number, entry.path())));
-    }
-    dirs.sort_unstable();
-    Ok(dirs)
-}
-
-fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Error> {
-    let last = numbered(disk, prefix)?.pop();
-    let number = last.map_or(1, |(last, _)| u64::from(last) + 1);
-    let next = disk.join(format!("{prefix}{number}"));
-    rename(store, &next).map(|()| next)
-}
-
-/// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
-pub(in super::super) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
-    let trash = disk.join(TRASH);
-    remove(&trash)?;
-    rename(store, &trash)?;
-    remove(&trash)
-}
-
-fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    let moved = fs::rename(from, to).and_then(|()| to.parent().map_or(Ok(()), sync_dir));
-    moved.map_err(at("move", from))
-}
-
-fn remove(dir: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(at("delete", dir)),
     }
 }

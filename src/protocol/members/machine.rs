@@ -57,7 +57,7 @@ pub struct Members {
     vote: Vote,
     outvoted: Option<Outvoted>,
     /// Set while this node, which was voted out, writes its last cut.
-    evicted: Option<life::Evicted>,
+    evicted: Option<Evicted>,
     losses: Losses,
     outages: Outages,
 
@@ -75,6 +75,15 @@ pub struct Members {
     restore: Restore,
     /// Whether this node has said farewell. It handles no input after that.
     stopped: bool,
+}
+
+/// A node that was voted out, and keeps its memory until the disk has it. If it was only paused, no other member may have its last changes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Evicted {
+    /// The view without this node.
+    view: View,
+    cut: u64,
+    until: Millis,
 }
 
 impl Members {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::stage::{ABC, POWER_CUTS, Stage, awaited_by, copy, disk_line, files};
+use super::stage::{ABC, POWER_CUTS, Stage, copy, disk_line, files};
 use crate::support::load::players;
 use crate::support::{wait_for, wait_until};
 

@@ -1,6 +1,6 @@
 //! Leads through one life of a node: it greets, follows a leader or founds a cluster, and at last leaves or begins the next life.
 
-use super::Members;
+use super::{Evicted, Members};
 use crate::protocol::defect::Defect;
 use crate::protocol::members::entry;
 use crate::protocol::members::everybody::RollCall;
@@ -18,15 +18,6 @@ use crate::protocol::view::View;
 
 /// For how long a node that was voted out waits for its last cut at most.
 const LAST_CUT_MAX: Millis = Millis(1_000);
-
-/// A node that was voted out, and keeps its memory until the disk has it. If it was only paused, no other member may have its last changes.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Evicted {
-    /// The view without this node.
-    view: View,
-    cut: u64,
-    until: Millis,
-}
 
 impl Members {
     /// Decides whether this node follows, starts over or founds a cluster, and tells the others.

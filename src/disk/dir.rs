@@ -1,0 +1,80 @@
+//! Creates, moves and deletes files and directories, so that a power cut leaves no half of it. Only this user can read them.
+
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::SystemTime;
+
+use super::error::{Error, at};
+
+/// Writes a small file in `dir` durably. A crash leaves the old text or the new one.
+pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
+    let write = || {
+        let mut file = private_file().truncate(true).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, &path)?;
+        sync_dir(dir)
+    };
+    write().map_err(at("write", &path))
+}
+
+/// Deletes a file, if it is there.
+pub(super) fn delete(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted.map_err(at("delete", path)),
+    }
+}
+
+/// Whether a path leads to the file that is open.
+pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
+    let id = |it: &Metadata| (it.dev(), it.ino());
+    open.metadata().is_ok_and(|open| id(&open) == id(found))
+}
+
+/// The options for a file that is created if it is missing, and that only this user can read.
+pub(super) fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.create(true).write(true).mode(0o600);
+    options
+}
+
+/// Brings the names in a directory to the disk.
+pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+    match File::open(dir)?.sync_all() {
+        // Some file systems have no fsync for directories, and say EINVAL. PostgreSQL ignores that, too.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
+}
+
+pub(super) fn modified(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).ok()?.modified().ok()
+}
+
+/// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.
+pub(super) fn create(dir: &Path) -> Result<(), Error> {
+    match DirBuilder::new().mode(0o700).create(dir) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created
+            .and_then(|()| dir.parent().map_or(Ok(()), sync_dir))
+            .map_err(at("create", dir)),
+    }
+}
+
+/// Moves a file or a directory durably.
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    let moved = fs::rename(from, to).and_then(|()| to.parent().map_or(Ok(()), sync_dir));
+    moved.map_err(at("move", from))
+}
+
+/// Deletes a directory with all that is in it, if it is there.
+pub(super) fn remove(dir: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(at("delete", dir)),
+    }
+}

@@ -1,0 +1,124 @@
+//! What is where in the `NAME.disk` of a node.
+//!
+//! ```text
+//!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last
+//!   NAME.disk/records/     the store
+//!   NAME.disk/previous-1/  the store before it, until all copies are durable again
+//!   NAME.disk/aside-1/     records that the cluster has gone on without
+//! ```
+
+use std::fs::{self, File, TryLockError};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use super::dir::{remove, rename, write_whole};
+use super::error::{Error, at};
+use super::file::later_format;
+use crate::protocol::types::FolderId;
+
+const TITLE: &str = "statekeeper folder, format ";
+
+/// The names in a folder: the directory of the store, the [`Label`], and the file that a node locks.
+pub(super) const RECORDS: &str = "records";
+pub(super) const LABEL: &str = "folder";
+pub(super) const LOCK: &str = "lock";
+
+/// The line of a label that stands for [`Label::has_newest`].
+const HAS_NEWEST: &str = "records/newest names the newest file";
+
+/// A store has this name while it is deleted.
+pub(super) const TRASH: &str = "trash";
+
+/// The names of old stores begin so, and end with a number.
+pub(super) const PREVIOUS: &str = "previous-";
+pub(super) const ASIDE: &str = "aside-";
+
+/// The file that names a folder.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Label {
+    pub(super) id: FolderId,
+    /// The node that had the folder last.
+    pub(super) node: String,
+    /// Whether a release has written it that keeps the file `newest` up to date.
+    pub(super) has_newest: bool,
+}
+
+impl Label {
+    /// None if there is no such file, or it is damaged. The folder then gets a new id, and counts as another one.
+    pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
+        let path = dir.join(LABEL);
+        if !path.is_file() {
+            return Ok(None);
+        }
+        let mut bytes = Vec::new();
+        let read = File::open(&path).and_then(|file| file.take(4_096).read_to_end(&mut bytes));
+        read.map_err(at("read", &path))?;
+        if let Some(format) = later_format(&bytes, TITLE) {
+            return Err(Error::Later { path, format });
+        }
+        let text = String::from_utf8_lossy(&bytes);
+        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+        let id = value("id ").and_then(|id| u64::from_str_radix(id, 16).ok());
+        let node = value("node ").unwrap_or_default().to_owned();
+        let has_newest = value(HAS_NEWEST).is_some();
+        Ok(id.map(FolderId).map(|id| Self {
+            id,
+            node,
+            has_newest,
+        }))
+    }
+
+    pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {
+        let (id, node) = (self.id.0, &self.node);
+        let text = format!("{TITLE}1\nid {id:016x}\nnode {node}\n{HAS_NEWEST}\n");
+        write_whole(dir, LABEL, &text)
+    }
+}
+
+/// Whether a running node uses the `NAME.disk` at `dir`. This creates no file.
+pub(super) fn is_locked(dir: &Path) -> bool {
+    let lock = File::open(dir.join(LOCK));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// The previous and the set-aside stores in the `NAME.disk` at `disk`, as far as it can be read.
+pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
+    let old = [ASIDE, PREVIOUS].map(|prefix| numbered(disk, prefix).unwrap_or_default());
+    old.into_iter().flatten().map(|(_, dir)| dir).collect()
+}
+
+/// The previous stores in the `NAME.disk` at `disk`, oldest first.
+pub(super) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
+    let previous = numbered(disk, PREVIOUS)?.into_iter();
+    Ok(previous.map(|(_, dir)| dir).collect())
+}
+
+/// The directories in `disk` with that prefix, in the order of their numbers.
+fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
+    let mut dirs = Vec::new();
+    for entry in fs::read_dir(disk).map_err(at("read", disk))? {
+        let entry = entry.map_err(at("read", disk))?;
+        let name = entry.file_name();
+        let digits = name.to_str().and_then(|name| name.strip_prefix(prefix));
+        let number = digits.and_then(|digits| digits.parse().ok());
+        dirs.extend(number.map(|number| (number, entry.path())));
+    }
+    dirs.sort_unstable();
+    Ok(dirs)
+}
+
+/// Moves a store in `disk` to the next free name with that prefix, and returns where it is.
+pub(super) fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Error> {
+    let last = numbered(disk, prefix)?.pop();
+    let number = last.map_or(1, |(last, _)| u64::from(last) + 1);
+    let next = disk.join(format!("{prefix}{number}"));
+    rename(store, &next).map(|()| next)
+}
+
+/// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
+pub(super) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
+    let trash = disk.join(TRASH);
+    remove(&trash)?;
+    rename(store, &trash)?;
+    remove(&trash)
+}
