@@ -6,6 +6,7 @@ use statekeeper::protocol::disks::{self, Folder, Found, Note, Progress};
 use statekeeper::protocol::members::{
     Effect, Greeting, Input, Members, Msg, Pong, Refusal, Role, Timings,
 };
+use statekeeper::protocol::outage::{Absent, Outage};
 use statekeeper::protocol::types::{ClusterId, Epoch, FolderId, Member, Millis, NodeId};
 use statekeeper::protocol::view::{Restored, View};
 
@@ -261,6 +262,9 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
     if dice.percent(50) {
         view.members.sort();
     }
+    if dice.percent(30) {
+        add_losses(dice, &mut view, like, ids);
+    }
     match dice.between(0, 8) {
         0 => view.waiting(),
         1 => view.clone().with_restored(Restored {
@@ -271,15 +275,49 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
             behind: ids.to_vec(),
             missing: ids.to_vec(),
             is_lossy: dice.percent(50),
-            ..Restored::default()
+            previous: ids.to_vec(),
+            changes: vec![(FolderId(dice.between(0, 5)), number(dice, 1))],
         }),
         _ => view,
     }
 }
 
+/// Gives `view` losses and outages that have never happened in a view `like` that one, at times too many.
+fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
+    let count = |dice: &mut Dice| dice.pick(&[0, 1, 1, 1, 2, 20]).expect("there are some");
+    let epoch = |dice: &mut Dice| Epoch(number(dice, like.epoch.0));
+    let recovery = view.recovery.get_or_insert_default();
+    for _ in 0..count(dice) {
+        let since = epoch(dice);
+        let mut ranking = like.ranking();
+        ranking.backups = number(dice, 1);
+        ranking.members.truncate(dice.between(0, 5) as usize);
+        let absent = |dice: &mut Dice| Absent {
+            life: dice.pick(ids).expect("there are some"),
+            folder: dice.percent(80).then(|| FolderId(dice.between(0, 5))),
+            changes: number(dice, 1),
+            until: epoch(dice),
+            is_forgotten: dice.percent(20),
+            back: dice.pick(ids).filter(|_| dice.percent(50)),
+            has_all: dice.percent(50),
+        };
+        let outage = Outage {
+            since,
+            base: epoch(dice),
+            rankings: vec![ranking; count(dice)],
+            absent: (0..count(dice)).map(|_| absent(dice)).collect(),
+        };
+        let loss = (since, ids.to_vec());
+        recovery.losses.extend(dice.percent(80).then_some(loss));
+        recovery.outages.extend(dice.percent(80).then_some(outage));
+    }
+}
+
 /// A folder that may be that of a member, with a note that no node writes.
 fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
-    let mut note = Note::default().emptied_in(&some_view(dice, view, ids));
+    let noted = some_view(dice, view, ids);
+    let mut note = Note::default().emptied_in(&noted);
+    note.losses = noted.losses().to_vec();
     let mut epoch = || Epoch(number(dice, view.epoch.0));
     (note.base, note.horizon, note.purged, note.begun) = (epoch(), epoch(), epoch(), epoch());
     let generation = epoch();
@@ -289,7 +327,8 @@ fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
         generation,
         has_records: dice.percent(50),
         has_refused: dice.percent(20),
-        ..Found::default()
+        is_damaged: dice.percent(20),
+        previous: dice.percent(30).then(|| Epoch(number(dice, view.epoch.0))),
     };
     Folder {
         has_memory: dice.percent(50),

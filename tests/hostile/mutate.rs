@@ -188,13 +188,14 @@ fn some_delta(dice: &mut Dice) -> Delta {
 }
 
 fn some_answer(dice: &mut Dice) -> Answer {
-    match dice.between(0, 7) {
+    match dice.between(0, 8) {
         0 => Answer::Reply(some_data(dice)),
         1 => Answer::Overloaded,
         2 => Answer::Leaving,
         3 => Answer::NotServing,
         4 => Answer::Full,
         5 => Answer::NotHosted,
+        6 => Answer::Unavailable,
         _ => Answer::Unknown,
     }
 }
@@ -218,7 +219,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(dice);
     let token = number(dice, 3);
     let node = dice.pick(nodes).expect("there are nodes");
-    match dice.between(0, 20) {
+    match dice.between(0, 21) {
         0 => Msg::Claim { key, rests: token },
         1 => Msg::OwnerIs { key, owner: node },
         2 => Msg::Grant {
@@ -287,7 +288,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
         17 => Msg::Keys {
             token,
             page: Page {
-                is_incomplete: false,
+                is_incomplete: dice.percent(50),
                 to: number(dice, 3),
                 keys: vec![key; dice.between(0, 300) as usize],
                 count: number(dice, 3).checked_sub(1),
@@ -302,6 +303,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             delta: some_delta(dice),
             hash: xxhash_rust::xxh3::xxh3_64(&data),
         }),
+        19 => Msg::Unavailable { key },
         _ => Msg::Located {
             token,
             found: Some(Located {
