@@ -274,6 +274,7 @@ fn members_hand_over_if_a_disk_is_given_up() {
     let mut three = Three::new();
     three.hanging = vec![2];
     three.pass(GIVEN_UP_AFTER + Millis(1_000));
+    assert_eq!(std::mem::take(&mut three.effects[2]), [Effect::Stalled]);
     (0..3).for_each(|node| three.give(node, Input::Stopping));
     three.pass(Millis(300));
     for effects in &three.effects {
