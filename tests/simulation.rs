@@ -30,7 +30,7 @@ const CASES: [&str; 11] = [
 const CASE_SEEDS: u64 = 6_000;
 
 /// The same for the runs with disks.
-const DISK_CASES: [&str; 9] = [
+const DISK_CASES: [&str; 10] = [
     "folders that count",
     "folders that do not count",
     "survivors that go on from disks",
@@ -39,23 +39,23 @@ const DISK_CASES: [&str; 9] = [
     "full disks",
     "sure answers",
     "rewrites",
+    "previous stores merged",
     "deleted servers forgotten",
 ];
 const DISK_SEEDS: u64 = 400;
 
 /// The same for the runs with outages.
-const OUTAGE_CASES: [&str; 9] = [
+const OUTAGE_CASES: [&str; 8] = [
     "reads in an outage",
     "calls of unavailable keys",
     "deaths at the return",
     "power cuts",
     "stores that stay away",
-    "previous stores merged",
     "missing nodes forgotten",
     "losses accepted",
     "losses that stay open",
 ];
-const OUTAGE_SEEDS: u64 = 100;
+const OUTAGE_SEEDS: u64 = 150;
 
 /// The defects that runs with outages must find.
 #[cfg(debug_assertions)]
