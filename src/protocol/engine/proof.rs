@@ -75,3 +75,6 @@ impl Proof {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

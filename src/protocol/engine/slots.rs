@@ -5,7 +5,7 @@
 //!   ─────────────────────────────────────────────────────────────
 //!   sweep (when a slot meets a new view) ──▶ fit (what the view does to it)
 //!   healing (sends missing copies)    blanks (drops what deleted servers leave)
-//!   stock (what the disk brings back)
+//!   stock (what the disk brings back)         retained (what an outage takes back)
 //!   inventory (the table, and all counts)     changes (what the disk lacks)
 //! ```
 //!
@@ -18,6 +18,7 @@ mod fit;
 mod healing;
 mod inventory;
 mod prefetch;
+mod retained;
 mod slot;
 mod stock;
 mod sweep;
@@ -247,6 +248,13 @@ impl Slots {
         }
     }
 
+    /// Notes that no disk can bring back a copy from before this epoch. So the memory must not, either.
+    pub(super) fn note_purged(&mut self, epoch: Epoch) {
+        if let Some(retained) = self.inventory.retained() {
+            retained.purge(epoch);
+        }
+    }
+
     /// Whether the cut of that number has begun, with the slots that are here now.
     pub(super) fn is_cutting(&self, number: u64) -> bool {
         let changes = self.inventory.changes();
@@ -349,6 +357,7 @@ impl Slots {
         let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| all_fitted);
         self.prove_owned(cx, give_up, out);
+        self.take_back(cx);
         self.sweeper(cx).begin(growth, give_up, out);
         self.heal(cx, out);
     }
@@ -449,6 +458,24 @@ impl Slots {
                 rec.and_then(|it| self.inventory.insert(&key, Slot::Rec(it)))
             {
                 give_up(&key, *own, out);
+            }
+        }
+    }
+
+    /// Stores the records of unavailable keys again that the missing disks may lack: see `retained.rs`.
+    fn take_back(&mut self, cx: &Context) {
+        let Some(retained) = self
+            .inventory
+            .retained()
+            .filter(|_| !cx.proof.is_needless())
+        else {
+            return;
+        };
+        let lacking = retained.take(|it| cx.proof.is_lacking(&it.key, Some(it.version.0)));
+        for it in lacking.into_iter().rev() {
+            if self.inventory.table().get(&it.key).is_none() {
+                let rec = Rec::without_owner(it.version.0, it.version.1, &it.data);
+                self.inventory.insert(&it.key, Slot::Rec(rec));
             }
         }
     }

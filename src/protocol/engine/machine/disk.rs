@@ -32,6 +32,7 @@ impl Engine {
     /// Notes that no disk can bring back a copy from before this epoch.
     pub(crate) fn note_purged(&mut self, epoch: Epoch) {
         self.purged = epoch;
+        self.slots.note_purged(epoch);
     }
 
     /// Installs a view that goes on from the disks, with the records of this node's disk.

@@ -18,6 +18,7 @@ use std::collections::{BTreeSet, VecDeque};
 use smallvec::SmallVec;
 
 use super::prefetch::{PREFETCHED, prefetch_states};
+use super::retained::Retained;
 use super::slot::Slot;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::store::table::Table;
@@ -76,6 +77,7 @@ pub(super) struct Changes {
     /// The keys that were dropped before each cut, and that no cut has released yet.
     held: VecDeque<(u64, Vec<Key>)>,
     dropped_bytes: usize,
+    retained: Retained,
     has_lost_track: bool,
     cut: Cutting,
     /// The rewrite that the walk belongs to, the next place, and the `moves` of the table at its first place.
@@ -122,6 +124,10 @@ impl Changes {
         }
     }
 
+    pub(super) fn retained(&mut self) -> &mut Retained {
+        &mut self.retained
+    }
+
     /// Begins the cut of that number. It takes over what is left of the cut before.
     pub(super) fn begin(
         &mut self,
@@ -130,6 +136,7 @@ impl Changes {
         walk: Option<Walk>,
         off_disk: &[Kind],
     ) {
+        self.retained.begin_cut((number, released));
         let cut = &mut self.cut;
         cut.marked.append(&mut self.marked);
         if cut.marked.len() > 2 * table.len() + AT_ONCE {

@@ -143,7 +143,10 @@ impl Healer<'_> {
         {
             rec.set_acks(None);
             if self.cx.barrier.is_complete() && !self.cx.layout.belongs_here(key) {
-                self.inventory.remove(key);
+                let slot = self.inventory.remove(key);
+                if let Some((slot, retained)) = slot.zip(self.inventory.retained()) {
+                    retained.push(self.cx.layout.epoch(), key, slot.version(), slot.data());
+                }
             }
         }
     }

@@ -7,6 +7,7 @@
 use std::ops::Deref;
 
 use super::changes::Changes;
+use super::retained::Retained;
 use super::slot::{Acks, Own, Rec, Server, Slot, Stamp, State};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::books::{Handled, Pending};
@@ -141,6 +142,11 @@ impl Inventory {
     /// What the disk lacks, and the table from which a cut copies it. None on a node without a disk.
     pub(super) fn for_cut(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
         Some((self.derived.changes.as_deref_mut()?, &mut self.table))
+    }
+
+    /// The dropped records that other disks may lack. None on a node without a disk.
+    pub(super) fn retained(&mut self) -> Option<&mut Retained> {
+        self.derived.changes.as_deref_mut().map(Changes::retained)
     }
 
     /// Ends the inventory, and returns its slots in no order.

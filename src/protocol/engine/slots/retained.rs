@@ -1,0 +1,95 @@
+//! Keeps the record that a former owner drops after a passivation, until the disks of its new holders have it.
+//!
+//! The last of the first `backups + 1` members was no keeper, so its disk gets the record only with its next cut. If all these members
+//! vanish before that, the [outage](crate::protocol::outage) takes that store for a witness when it comes back alone. So this node stores
+//! the record again when it installs the outage. The key stays unavailable, but the members have its latest version.
+//!
+//! [`Retained`] owns the records. It holds those of about a second.
+
+use std::collections::VecDeque;
+
+use crate::protocol::blob::Blob;
+use crate::protocol::types::{Epoch, Key};
+
+/// The most bytes that the records take. Only disks that are given up lead there, and then the oldest records go.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The dropped records, oldest first.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Retained {
+    records: VecDeque<Dropped>,
+    bytes: usize,
+}
+
+/// A record that the memory has dropped.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Dropped {
+    pub(super) key: Key,
+    pub(super) version: (Epoch, u64),
+    pub(super) data: Blob,
+    /// The epoch in which it was dropped.
+    epoch: Epoch,
+    /// The first cut after that. None until it begins.
+    cut: Option<u64>,
+}
+
+impl Retained {
+    /// Keeps a record that is dropped in that `epoch`.
+    pub(super) fn push(&mut self, epoch: Epoch, key: &Key, version: (Epoch, u64), data: &[u8]) {
+        let dropped = Dropped {
+            key: key.clone(),
+            version,
+            data: data.into(),
+            epoch,
+            cut: None,
+        };
+        self.bytes += dropped.bytes();
+        self.records.push_back(dropped);
+        while self.bytes > BYTES_MAX {
+            self.forget_oldest();
+        }
+    }
+
+    /// Notes that the cut of that number begins. The other disks have what was dropped before the cut `released`.
+    pub(super) fn begin_cut(&mut self, (number, released): (u64, u64)) {
+        let latest = self.records.iter_mut().rev();
+        latest
+            .take_while(|it| it.cut.is_none())
+            .for_each(|it| it.cut = Some(number));
+        while self
+            .records
+            .front()
+            .is_some_and(|it| it.cut <= Some(released))
+        {
+            self.forget_oldest();
+        }
+        self.records.shrink_to(2 * self.records.len());
+    }
+
+    /// Forgets what was dropped before that epoch. Tombstones may go from now on, so such a record could revive a deleted actor.
+    pub(super) fn purge(&mut self, epoch: Epoch) {
+        while self.records.front().is_some_and(|it| it.epoch < epoch) {
+            self.forget_oldest();
+        }
+    }
+
+    /// Takes out the records for which that holds, oldest first.
+    pub(super) fn take(&mut self, holds: impl Fn(&Dropped) -> bool) -> VecDeque<Dropped> {
+        let taken: VecDeque<Dropped>;
+        (taken, self.records) = std::mem::take(&mut self.records)
+            .into_iter()
+            .partition(holds);
+        self.bytes -= taken.iter().map(Dropped::bytes).sum::<usize>();
+        taken
+    }
+
+    fn forget_oldest(&mut self) {
+        self.bytes -= self.records.pop_front().map_or(0, |it| it.bytes());
+    }
+}
+
+impl Dropped {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.data.len()
+    }
+}
