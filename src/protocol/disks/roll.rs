@@ -15,7 +15,8 @@
 //!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
 //! - *A folder whose disk has refused its last cut counts towards a loss like a missing one.* Its node may have gone on for hours, in
 //!   views that no folder here knows.
-//! - *The latest note has the open losses and outages.* An outage ends when all its stores are there, and goes on otherwise.
+//! - *The latest note has the open losses and outages.* An outage ends when all its stores are there with all their copies, and goes on
+//!   otherwise.
 //!
 //! [`Roll`] is a function of the folders. It has no state.
 
@@ -270,7 +271,8 @@ impl<'a> Roll<'a> {
         for outage in latest.take(1).flat_map(|note| &note.outages) {
             let absent = outage.absent.iter();
             let absent = Vec::from_iter(absent.map(|it| self.look_for(it, outage, view.epoch)));
-            let lacks_some = absent.iter().any(|it| it.back.is_none());
+            // If a store lacks copies, another one may have the only copy of a key. Then the outage lasts until the disks have all copies.
+            let lacks_some = absent.iter().any(|it| !it.has_all);
             let rest = lacks_some.then(|| Outage {
                 absent,
                 ..outage.clone()
@@ -288,12 +290,18 @@ impl<'a> Roll<'a> {
                 && note.begun <= absent.until
                 && note.changes >= absent.changes;
             let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
-            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory)
+            // The member had just come, and has vanished before its first cut.
+            let had_nothing = absent.changes == 0 && is_at_rest(folder) && !found.has_refused;
+            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory || had_nothing)
         });
-        let has_all = |note: &Note| absent.has_all || note.base >= outage.base.max(note.begun);
+        // A base from the outage says nothing about the keys that wait.
+        let has_all = |folder: &Folder| {
+            let bases = outage.base.max(folder.note().begun)..outage.since;
+            absent.has_all || self.has_disk(folder) && bases.contains(&folder.note().base)
+        };
         Absent {
             back: found.map(|(life, _)| (*life).clone()),
-            has_all: found.is_some_and(|(_, folder)| has_all(folder.note())),
+            has_all: found.is_some_and(|(_, folder)| has_all(folder)),
             until: found.map_or(absent.until, |_| epoch),
             ..absent.clone()
         }
@@ -343,9 +351,6 @@ impl<'a> Roll<'a> {
 
     /// Whether that member had just come, so that no note has heard of its disk. Its folder is there, with all that it ever had.
     fn had_nothing(&self, seat: &Seat) -> bool {
-        let is_at_rest = |folder: &Folder| {
-            !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
-        };
         seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
     }
 
@@ -420,6 +425,11 @@ fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
     let mut seats: Vec<Seat> = seats.into_values().collect();
     seats.sort_by_key(|seat| seat.until);
     seats
+}
+
+/// Whether the node of that store has stopped, and the store has all that was written to it.
+fn is_at_rest(folder: &Folder) -> bool {
+    !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
 }
 
 /// What several lives of one member have in common: the folder, or else the name.

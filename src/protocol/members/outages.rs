@@ -103,7 +103,8 @@ impl Outages {
             let waited = facts.now - self.seen_at(&outage).unwrap_or(facts.now);
             let is_late = limits.give_up_after.is_some_and(|it| waited >= it)
                 || facts.planted.has(Defect::TimeGivesUp) && waited >= limits.for_one_store();
-            let is_witness = |it: &Absent| view.has_back(it) && it.has_all;
+            let are_all_back = outage.absent.iter().all(|it| view.has_back(it));
+            let is_witness = |it: &Absent| view.has_back(it) && (it.has_all || are_all_back);
             let may_come = |it: &Absent| is_awaited(view, it) && !has_store(view, it);
             if outage.absent.iter().any(is_witness) {
                 if is_durable && (has_waited || is_late || !outage.absent.iter().any(may_come)) {
@@ -201,3 +202,6 @@ fn is_awaited(view: &View, absent: &Absent) -> bool {
 fn has_store(view: &View, absent: &Absent) -> bool {
     view.members.iter().any(|it| it.folder == absent.folder)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,10 @@
 //! Several machines over a virtual network in virtual time. At every step the harness checks that no epoch has two
 //! views (V1) and that a serving node is in every decided view (L1).
 
+use std::collections::VecDeque;
+
 use super::*;
+use crate::protocol::disks;
 
 /// Two nodes, by their places in [`Net::sims`], the lower place first.
 pub(crate) type Pair = (usize, usize);
@@ -22,6 +25,8 @@ pub(crate) struct Sim {
     pub(crate) installed: Vec<View>,
     /// The memory that the node has written to its file.
     pub(crate) memory: Memory,
+    /// What the node has ordered of its disk. A test that has disks carries that out.
+    pub(crate) disk_orders: VecDeque<disks::Effect>,
 }
 
 pub(crate) struct Net {
@@ -104,6 +109,7 @@ impl Net {
             stopped: false,
             installed: Vec::new(),
             memory: Memory::default(),
+            disk_orders: VecDeque::new(),
         }
     }
 
@@ -193,7 +199,8 @@ impl Net {
                 assert_eq!(*known, view, "V1: two views of one epoch");
                 self.sims[place].installed.push(view);
             }
-            Effect::Lease { until: _ } | Effect::Founded { .. } | Effect::Disk(_) => {}
+            Effect::Lease { until: _ } | Effect::Founded { .. } => {}
+            Effect::Disk(order) => self.sims[place].disk_orders.push_back(order),
             Effect::Remember(memory) => self.sims[place].memory = memory,
             Effect::Dial { name: _, addr } => {
                 let to = addr
