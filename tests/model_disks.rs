@@ -8,14 +8,19 @@
 //! | --- | --- |
 //! | `Disks` on each node, with its cuts, rounds, settling and sure answers | the memory, the store and the writer: `node.rs` |
 //! | `Note`, `Cut::written` | the agreement, the barrier, admission and blanks: one step each in `views.rs` |
-//! | `Roll` | `Losses::judge` and `Restore::next_view`, written again in `views.rs` |
+//! | `Roll`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, written again in `views.rs` |
 //! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
 //!
-//! A cut is written whole, or not at all. An operator forgets only nodes whose machines or folders are gone.
+//! A cut is written whole, or not at all. An operator forgets only nodes whose machines or folders are gone, and accepts a loss
+//! only if a store was harmed or a disk is full. In every other case the nodes must come to serve by themselves.
 //!
-//! The model has no second backup, no fourth node, no sites, no nodes without folders, no rewrites and no planned stops. Two views of
-//! three nodes cannot both serve, so it says nothing about two clusters. One of two members cannot know whether the other has gone on
-//! with a newcomer; no search has enough mishaps for that scene.
+//! Unless a loss is reported, x comes back as it was promised. After a loss, the latest version in any store of the members comes back,
+//! previous and outdated stores included. A node deletes a previous store only when the working disks have all copies.
+//!
+//! The model has no second backup, no fourth node, no sites, no nodes without folders, no rewrites and no planned stops. It has no
+//! damaged stores, and three nodes cannot have an outage: see `model_outage.rs`. Two views of three nodes cannot both serve, so it says nothing
+//! about two clusters. One of two members cannot know whether the other has gone on with a newcomer; no search has enough mishaps for
+//! that scene.
 
 mod node;
 mod print;
@@ -151,6 +156,22 @@ const GONE_ON: Config = Config {
     has_patience: true,
     ..KILLS
 };
+/// The horizon has passed a copy of the store of a. An operator puts it back after a power loss, and the store of b may be lost.
+const OUTDATED: Config = Config {
+    mishaps: 4,
+    opening: &[
+        Step::CopyFolder,
+        Step::Mishap(Mishap::PowerCut),
+        Step::Restore(world::ALL),
+        Step::Barrier,
+        Step::WriteAll,
+        Step::Mishap(Mishap::PowerCut),
+        Step::Mishap(Mishap::PutCopyBack),
+    ],
+    changes: false,
+    refuses: false,
+    ..OLD_COPY
+};
 const SURE: Config = Config {
     is_sure: true,
     loses: true,
@@ -191,13 +212,13 @@ fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
             cuts_off: true,
             ..KILLS
         },
-        32_961,
+        23_740,
     );
 }
 
 #[test]
 fn survivors_that_are_no_majority_wait_for_the_folders_whatever_the_terms_say() {
-    check(CONTINUE, 31_396);
+    check(CONTINUE, 22_180);
 }
 
 #[test]
@@ -214,27 +235,27 @@ fn nothing_is_lost_in_three_kills_or_power_cuts() {
 
 #[test]
 fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
-    check(DELETION, 170_270);
+    check(DELETION, 108_397);
 }
 
 #[test]
 fn a_server_that_has_moved_stays_deleted() {
-    check(MOVE_AND_DELETION, 291_479);
+    check(MOVE_AND_DELETION, 217_173);
 }
 
 #[test]
 fn a_server_that_moves_stands_the_loss_of_a_folder() {
-    check(MOVE_AND_LOSS, 246_437);
+    check(MOVE_AND_LOSS, 122_229);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 97_031);
+    check(MOVE_AND_FULL_DISK, 86_651);
 }
 
 #[test]
 fn a_server_that_moves_stands_a_disk_that_hangs() {
-    check(MOVE_AND_HANGING_DISK, 96_346);
+    check(MOVE_AND_HANGING_DISK, 85_964);
 }
 
 #[test]
@@ -268,7 +289,7 @@ fn what_goes_with_an_old_copy_of_a_folder_is_told() {
 
 #[test]
 fn a_sure_answer_stands_the_loss_of_a_folder() {
-    check(SURE, 3_140);
+    check(SURE, 3_098);
 }
 
 #[cfg(debug_assertions)]

@@ -96,6 +96,18 @@ fn a_newcomer_that_keeps_its_records_brings_a_deleted_server_back() {
 }
 
 #[test]
+fn a_newcomer_that_deletes_its_previous_store_at_once_leaves_a_copy_too_few() {
+    let opening = &[Mishap(Kill(0)), VoteOutTheDead, Barrier, WriteAll];
+    let config = Config { opening, ..KILLS };
+    assert_caught(Defect::JoinerEmpties, config, Wrong::DeletedEarly);
+}
+
+#[test]
+fn a_cold_start_that_leaves_out_an_outdated_store_loses_the_only_copy() {
+    assert_caught(Defect::OutdatedLeftOut, OUTDATED, Wrong::LeftOut);
+}
+
+#[test]
 fn a_blank_that_goes_before_the_disks_are_purged_lets_its_server_come_back() {
     let opening = &[Join(0), Write(0), Barrier, Change(0), Renew, Barrier];
     let config = Config {

@@ -4,7 +4,7 @@ use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{
     Cut, Disks, Effect, Folder, Found, GIVEN_UP_AFTER, Input, Note, Progress,
 };
-use statekeeper::protocol::types::{FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::types::{Epoch, FolderId, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 
 /// A node, by its place in the alphabet.
@@ -32,6 +32,15 @@ pub(super) struct Disk {
     pub(super) note: Note,
     pub(super) x: Option<Version>,
     pub(super) has_refused: bool,
+    /// The previous stores that have x: their least [`Note::purged`], and their latest version.
+    pub(super) previous: Option<(Epoch, Version)>,
+}
+
+/// An [`Effect::Clear`] that the disk has not carried out yet.
+#[derive(Clone, Debug)]
+pub(super) struct Clear {
+    pub(super) note: Box<Note>,
+    pub(super) sets_aside: bool,
 }
 
 /// How far the disk is with a record that the memory has dropped.
@@ -57,8 +66,9 @@ pub(super) struct Process {
     pub(super) removal: Removal,
     /// What the node has read for a view that waits.
     pub(super) stock: Option<Version>,
-    /// The note of an [`Effect::Clear`] that the disk has not carried out yet.
-    pub(super) to_clear: Option<Box<Note>>,
+    /// What it has read in its previous stores.
+    pub(super) previous_stock: Option<Version>,
+    pub(super) to_clear: Option<Clear>,
     pub(super) is_full: bool,
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
@@ -82,7 +92,21 @@ impl Disk {
             note: Note::default(),
             x: None,
             has_refused: false,
+            previous: None,
         }
+    }
+
+    /// The latest version in the store and in the previous ones.
+    pub(super) fn newest(&self) -> Option<Version> {
+        self.x.max(self.previous.map(|(_, x)| x))
+    }
+
+    /// Begins a new store. No node reads the records that are set aside, so the model forgets them.
+    fn replace(&mut self, clear: Clear) {
+        let own = self.x.map(|_| self.note.purged);
+        let purged = own.into_iter().chain(self.previous.map(|(it, _)| it)).min();
+        self.previous = purged.zip(self.newest()).filter(|_| !clear.sets_aside);
+        (self.note, self.x, self.has_refused) = (*clear.note, None, false);
     }
 
     fn found(&self) -> Found {
@@ -90,6 +114,7 @@ impl Disk {
             note: self.note.clone(),
             has_records: self.x.is_some(),
             has_refused: self.has_refused,
+            previous: self.previous.map(|(purged, _)| purged),
             ..Found::default()
         }
     }
@@ -105,6 +130,7 @@ impl Process {
         Self {
             me: Member {
                 folder: Some(disk.id),
+                knows_outages: true,
                 ..Member::new(id, "")
             },
             disks: Disks::new(Some(Folder::new(disk.id, disk.found())), planted),
@@ -113,6 +139,7 @@ impl Process {
             unwritten: None,
             removal: Removal::None,
             stock: None,
+            previous_stock: None,
             to_clear: None,
             is_full: false,
             is_purged: false,
@@ -133,6 +160,9 @@ impl Process {
         let mut effects = Vec::new();
         self.disks
             .install(self.now, &self.me.id, view, &mut effects);
+        if !view.waits() {
+            self.disks.note_losses(view.losses());
+        }
         effects.into_iter().for_each(|it| self.carry_out(disk, it));
     }
 
@@ -177,7 +207,7 @@ impl Process {
         !untold.is_empty()
     }
 
-    /// Empties the folder if that is ordered, or else writes one cut. `has_others`: whether the cut has records of other servers.
+    /// Replaces the store if that is ordered, or else writes one cut. `has_others`: whether the cut has records of other servers.
     pub(super) fn write(&mut self, disk: &mut Disk, view: &View, has_others: bool) {
         self.is_full = false;
         if self.to_clear.is_some() {
@@ -190,6 +220,7 @@ impl Process {
         let has_records = self.copy(disk, &cut) || has_others;
         let written = cut.written(has_records, self.removal != Removal::None);
         (disk.note, disk.has_refused) = (written.note.clone(), false);
+        disk.previous.take_if(|_| disk.note.supersedes_previous());
         let asks = self.latest_round();
         self.disks
             .handle(self.now, Input::Written(Box::new(written)));
@@ -238,6 +269,11 @@ impl Process {
             && *self.folder().note() == disk.note
     }
 
+    pub(super) fn is_given_up(&mut self) -> bool {
+        let me = self.me.id.clone();
+        self.progress_for(&me).is_given_up
+    }
+
     fn latest_round(&mut self) -> u64 {
         let me = self.me.id.clone();
         self.progress_for(&me).asks
@@ -262,10 +298,11 @@ impl Process {
             Effect::Read => self.read(disk),
             Effect::Restore {
                 has_disk,
+                has_previous,
                 has_memory,
                 ..
-            } => self.restore(has_disk, has_memory),
-            Effect::Clear { note, .. } => self.to_clear = Some(note),
+            } => self.restore(has_disk, has_previous, has_memory),
+            Effect::Clear { note, sets_aside } => self.to_clear = Some(Clear { note, sets_aside }),
             Effect::Cut(_) => self.disks.handle(self.now, Input::NotWritten),
             Effect::Purged(_) => self.is_purged = true,
             Effect::Sure(is_sure) => (self.sure, self.is_sure) = (None, is_sure),
@@ -278,22 +315,29 @@ impl Process {
         if !self.is_full {
             self.clear(disk);
         }
-        let found = self.to_clear.is_none().then(|| Box::new(disk.found()));
-        self.stock = disk.x.filter(|_| found.is_some());
+        // A replacement that a full disk has refused counts as done.
+        let mut read = disk.clone();
+        if let Some(clear) = self.to_clear.clone() {
+            read.replace(clear);
+            read.has_refused = true;
+        }
+        (self.stock, self.previous_stock) = (read.x, read.previous.map(|(_, x)| x));
+        let found = Some(Box::new(read.found()));
         self.disks.handle(self.now, Input::Read(found));
     }
 
     /// Does what `engine/slots/stock.rs` does for one slot.
-    fn restore(&mut self, has_disk: bool, has_memory: bool) {
+    fn restore(&mut self, has_disk: bool, has_previous: bool, has_memory: bool) {
+        let previous = self.previous_stock.take().filter(|_| has_previous);
         let memory = self.x.filter(|_| has_memory);
         self.x = self.stock.take().filter(|_| has_disk);
         (self.unwritten, self.removal) = (None, Removal::None);
-        self.keep(self.x.max(memory));
+        self.keep(self.x.max(previous).max(memory));
     }
 
     fn clear(&mut self, disk: &mut Disk) {
-        if let Some(note) = self.to_clear.take() {
-            (disk.note, disk.x, disk.has_refused) = (*note, None, false);
+        if let Some(clear) = self.to_clear.take() {
+            disk.replace(clear);
         }
     }
 }

@@ -4,12 +4,14 @@
 //! pings, and its next cut. If two worlds differ in anything else, the search follows only the first. It may then miss a scene, but
 //! each scene that it finds is one of the shipped code.
 
+use std::rc::Rc;
+
 use statekeeper::protocol::disks::{Note, Seat};
 use statekeeper::protocol::types::{Epoch, Member};
 use statekeeper::protocol::view::View;
 
 use super::node::{Disk, NODES, Place, Process, Removal, Version, place_of};
-use super::world::{Cluster, World};
+use super::world::{Cluster, Node, World};
 
 struct Print<'a> {
     world: &'a World,
@@ -50,6 +52,13 @@ impl Print<'_> {
         self.view(&cluster.view);
         self.add(&[cluster.living, cluster.holders, cluster.blank as u8]);
         self.add(&[cluster.is_synced.into(), cluster.vanished.min(2) as u8]);
+        let (world, view) = (self.world, &cluster.view);
+        let is_read = |it: &&Rc<Node>| !world.is_past_folders() && it.disk.newest().is_some();
+        let newcomers = world.nodes.iter().filter(|it| it.process.is_none());
+        for note in newcomers.filter(is_read).map(|it| &it.disk.note) {
+            let sets_aside = note.predates_loss(view) || !note.leads_to(view);
+            self.add(&[sets_aside.into(), note.is_ahead_of(view).into()]);
+        }
     }
 
     fn view(&mut self, view: &View) {
@@ -68,6 +77,10 @@ impl Print<'_> {
         if !self.world.is_past_folders() {
             self.add(&[disk.id.0 as u8, number(disk.x), disk.has_refused.into()]);
             self.note(&disk.note);
+            self.option(disk.previous, |it, (purged, x)| {
+                it.add(&[x as u8]);
+                it.bounds.push(purged.0 + 1);
+            });
         }
     }
 
@@ -84,8 +97,11 @@ impl Print<'_> {
     fn cuts(&mut self, place: Place, process: &Process) {
         let (world, folder) = (self.world, process.folder());
         self.note(folder.note());
-        self.option(process.to_clear.as_deref(), Self::note);
-        self.add(&[process.unwritten, process.stock].map(number));
+        self.option(process.to_clear.as_ref(), |it, clear| {
+            it.note(&clear.note);
+            it.add(&[clear.sets_aside.into()]);
+        });
+        self.add(&[process.unwritten, process.stock, process.previous_stock].map(number));
         let flags = [
             process.is_purged,
             process.sure.is_some(),
@@ -119,6 +135,8 @@ impl Print<'_> {
         let mut seats = Vec::from_iter(&note.seats);
         seats.sort_unstable_by_key(|seat| (place_of(seat.folder), seat.life.incarnation));
         self.add(&[seats.len() as u8, (note.changes == 0).into()]);
+        let keeps_previous = note.losses.iter().any(|(epoch, _)| *epoch >= note.begun);
+        self.add(&[keeps_previous.into()]);
         seats.into_iter().for_each(|seat| self.seat(seat));
     }
 

@@ -13,6 +13,12 @@ pub(super) enum Wrong {
     LostInSilence,
     /// A state is missing, although all folders are there.
     LostNeedlessly,
+    /// The cluster goes on after a loss without the latest version that its stores have.
+    LeftOut,
+    /// A node has deleted a previous store before the disks had all copies.
+    DeletedEarly,
+    /// A newcomer reports that the cluster has started from old copies, although no store was harmed.
+    FalseAlarm,
     /// The next change would get a version that is not above those that clients have seen.
     VersionRepeats,
     /// The nodes that are left cannot come to serve any more, although nothing else fails.

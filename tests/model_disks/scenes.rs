@@ -15,14 +15,16 @@ fn check_scene(config: Config) {
     assert_holds(&config, Order::BreadthFirst, states_max);
 }
 
-/// x moves to c and away again, before c has written it. The others die, c reads its folder, and then a cut writes x.
+/// x moves to c and away again, while the disk of c is full. The others die, c reads its folder, and then a cut writes x.
 #[test]
 fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
     let opening = &[
         Mishap(Kill(0)),
         Mishap(LoseFolder(0)),
+        Mishap(FillDisk(2)),
         VoteOutTheDead,
         Barrier,
+        WriteAll,
         Join(0),
         Barrier,
         Mishap(Kill(0)),
@@ -32,9 +34,10 @@ fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
         Restore(ALL),
     ];
     check_scene(Config {
-        mishaps: 5,
+        mishaps: 6,
         opening,
         loses: true,
+        fills: true,
         ..DELETION
     });
 }
@@ -87,7 +90,7 @@ fn a_full_disk_and_a_former_member_do_not_go_on_in_silence() {
     check_scene(GONE_ON);
 }
 
-/// Of a pair, b restarts, and empties its folder. The memories have x, and the disk of c.
+/// Of a pair, b restarts, and replaces its store. The memories have x, and the disk of c.
 const EMPTIED: &[Step] = &[
     Mishap(Kill(1)),
     VoteOutTheDead,
@@ -119,6 +122,53 @@ fn a_folder_that_is_still_empty_holds_no_copies_after_a_restore() {
         a_joins: true,
         kills: true,
         ..STILL
+    });
+}
+
+#[test]
+fn an_outdated_store_counts_when_the_others_are_lost() {
+    check_scene(OUTDATED);
+}
+
+/// a restarts, and replaces its store. The power goes before x has reached the new store.
+#[test]
+fn a_previous_store_counts_when_the_others_are_lost() {
+    let opening = &[
+        Mishap(Kill(0)),
+        VoteOutTheDead,
+        Barrier,
+        WriteAll,
+        Join(0),
+        Write(0),
+        Mishap(PowerCut),
+    ];
+    check_scene(Config {
+        mishaps: 4,
+        opening,
+        changes: false,
+        kills: true,
+        ..LOSSES
+    });
+}
+
+/// The disks of b and c are full when x changes. So a joins although no other store has the change.
+#[test]
+fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
+    let opening = &[
+        Mishap(FillDisk(1)),
+        Mishap(FillDisk(2)),
+        Change(0),
+        WriteAll,
+        Mishap(Kill(0)),
+        VoteOutTheDead,
+        Barrier,
+        Join(0),
+    ];
+    check_scene(Config {
+        mishaps: 4,
+        opening,
+        fills: true,
+        ..KILLS
     });
 }
 

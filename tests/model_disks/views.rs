@@ -5,10 +5,11 @@ use std::rc::Rc;
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::disks::Roll;
 use statekeeper::protocol::types::{Epoch, NodeId};
-use statekeeper::protocol::view::{Restored, View};
+use statekeeper::protocol::view::View;
 
 use super::Config;
-use super::node::{Place, Process, Version, place_of};
+use super::node::{NAMES, Place, Process, Version, place_of};
+use super::promise::Wrong;
 use super::world::{ALL, Blank, CLUSTER, Cluster, Places, World, bit, each, places};
 
 impl World {
@@ -44,13 +45,16 @@ impl World {
         self.install(config, next);
     }
 
+    /// Admits a newcomer, as `Members::admit` does.
     pub(super) fn join(&mut self, config: &Config, place: Place) {
-        let cluster = self.cluster_mut().clone();
-        // Such a newcomer sets its records aside, where only an operator finds them.
-        self.promise.lacks_folder |= self.may_empty_folder(&cluster, place) == Some(false);
         self.start(config, place);
         let joiner = self.process(place).me.clone();
-        let next = cluster.view.next(&[], Some(&joiner), &[]);
+        let mut next = self.cluster_mut().view.next(&[], Some(&joiner), &[]);
+        let disk = &self.nodes[place].disk;
+        if disk.x.is_some() && disk.note.is_ahead_of(&next) {
+            next.report_loss((next.epoch, vec![joiner.id]));
+            self.wrong = (self.harmed == 0).then_some(Wrong::FalseAlarm);
+        }
         self.install(config, next);
     }
 
@@ -93,7 +97,12 @@ impl World {
             let (process, disk) = self.at(place);
             process.finish_reading(disk, &waiting);
         }
-        let (restored, is_impatient) = self.call_roll(config, there, waiting.epoch)?;
+        let (next, is_impatient) = self.call_roll(config, there, &waiting)?;
+        let restored = next.restored()?.clone();
+        let read = each(there).map(|place| self.process(place));
+        let newest = read
+            .map(|it| it.x.max(it.stock).max(it.previous_stock))
+            .max()?;
         self.promise.is_restored = true;
         self.promise.is_told |= restored.is_lossy;
         self.promise.lacks_folder |= is_impatient;
@@ -101,12 +110,15 @@ impl World {
         let holders = holders.map(bit).sum();
         let cluster = self.cluster_mut();
         (cluster.holders, cluster.vanished) = (holders, restored.missing.len() as u32);
-        self.install(config, waiting.with_restored(restored));
+        self.install(config, next);
+        if restored.is_lossy && self.newest(there) < newest {
+            self.wrong = Some(Wrong::LeftOut);
+        }
         Some(())
     }
 
     /// Decides as `Restore::next_view` does. Also returns whether the patience with some node has run out.
-    fn call_roll(&self, config: &Config, there: Places, epoch: Epoch) -> Option<(Restored, bool)> {
+    fn call_roll(&self, config: &Config, there: Places, waiting: &View) -> Option<(View, bool)> {
         let processes = each(there).map(|place| self.process(place));
         let folders = processes.map(|it| (&it.me.id, it.folder())).collect();
         let roll = Roll::of(CLUSTER, folders, config.planted);
@@ -118,15 +130,16 @@ impl World {
         // An operator accepts a loss when all nodes are there that can come. With sound folders and disks, nobody must need that.
         let has_reason = self.harmed != 0 || config.fills;
         let is_accepted = has_reason && there == ALL & !self.gone;
-        if waits || config.refuses && roll.is_lossy() && !is_accepted {
+        let is_harmed = |life: &NodeId| each(self.harmed).any(|it| life.name.as_str() == NAMES[it]);
+        let is_forgotten = roll.left_out().iter().any(is_harmed);
+        let has_outdated = !roll.outdated().is_empty() && !is_forgotten;
+        if waits || (config.refuses && roll.is_lossy() || has_outdated) && !is_accepted {
             return None;
         }
         let leader = &self.process(each(there).next()?).me.id;
-        let waiting = &self.cluster.as_ref()?.view;
-        let epoch = roll.last_epoch().max(epoch);
+        let epoch = roll.last_epoch().max(waiting.epoch);
         let next = roll.restore(waiting, epoch.after_stop(self.dice(config), leader));
-        let restored = next.restored()?.clone();
-        Some((restored, is_impatient))
+        Some((next, is_impatient))
     }
 
     /// Without a clock, these are the worst dice: a later jump is shorter than an earlier one.

@@ -27,7 +27,7 @@ pub(super) fn each(places: Places) -> impl Iterator<Item = Place> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// The node writes a cut, or empties its folder. A disk that was full has room again.
+    /// The node writes a cut, or replaces its store. A disk that was full has room again.
     Write(Place),
     /// The node writes a cut that has records of other servers.
     WriteOthers(Place),
@@ -175,15 +175,6 @@ impl World {
         Rc::clone(view.expect("the node runs"))
     }
 
-    /// Whether the other disks have all that the folder of that newcomer may have. None while no member knows.
-    pub(super) fn may_empty_folder(&self, cluster: &Cluster, newcomer: Place) -> Option<bool> {
-        let have_all = |place| self.process(place).have_all(&cluster.view);
-        match self.nodes[newcomer].disk.x {
-            None => Some(true),
-            Some(_) => each(cluster.living).find_map(have_all),
-        }
-    }
-
     /// Whether all nodes that are left are in one view, and it serves.
     pub(super) fn is_whole(&self) -> bool {
         self.serving()
@@ -271,7 +262,7 @@ impl World {
         } else {
             steps.extend((!cluster.is_synced).then_some(Step::Barrier));
             let down = each(ALL & !self.running() & !self.gone);
-            steps.extend(down.filter(|it| self.admits(cluster, *it)).map(Step::Join));
+            steps.extend(down.filter(|_| self.admits(cluster)).map(Step::Join));
             steps.extend(self.wants_view(config, cluster).then_some(Step::Renew));
         }
         let may_change = config.changes && self.mishaps > 0 && !self.promise.has_changed();
@@ -281,9 +272,11 @@ impl World {
         }
     }
 
-    fn admits(&self, cluster: &Cluster, newcomer: Place) -> bool {
+    /// A newcomer waits until a member knows that the disks have all copies, or that they never will.
+    fn admits(&self, cluster: &Cluster) -> bool {
+        let knows = |place| self.process(place).have_all(&cluster.view).is_some();
         let is_settled = cluster.is_synced || cluster.living.count_ones() == 1;
-        is_settled && self.may_empty_folder(cluster, newcomer).is_some()
+        is_settled && each(cluster.living).any(knows)
     }
 
     fn wants_view(&self, config: &Config, cluster: &Cluster) -> bool {
@@ -341,7 +334,7 @@ impl World {
         if !matches!(step, Step::CopyFolder | Step::Mishap(Mishap::Kill(_))) {
             next.ping();
         }
-        next.wrong = next.judge(config).err();
+        next.wrong = next.wrong.or(next.judge(config).err());
         Some(next)
     }
 
@@ -409,12 +402,24 @@ impl World {
     fn write(&mut self, place: Place, has_others: bool) {
         let view = self.view_of(place);
         let (process, disk) = self.at(place);
+        let had_previous = disk.previous.is_some() && process.to_clear.is_none();
         process.write(disk, &view, has_others);
         process.drive(disk, &view);
+        if had_previous && disk.previous.is_none() && self.lacks_copy(&view) {
+            self.wrong = Some(Wrong::DeletedEarly);
+        }
+    }
+
+    /// Whether that view is the latest, and the disk of one of its homes lacks x although it works.
+    fn lacks_copy(&mut self, view: &View) -> bool {
+        let cluster = self.cluster.as_ref().filter(|it| *it.view == *view);
+        let cluster = cluster.filter(|it| !view.waits() && self.newest(it.living).is_some());
+        let homes = cluster.map_or(0, |it| it.homes() & it.living);
+        each(homes).any(|it| self.nodes[it].disk.x.is_none() && !self.at(it).0.is_given_up())
     }
 
     fn write_all(&mut self) {
-        // Cuts empty the folder, begin a round, answer it, and note the base, the horizon and the changes of the others.
+        // Cuts replace the store, begin a round, answer it, and note the base, the horizon and the changes of the others.
         for _ in 0..6 {
             self.ping();
             let is_done = |place| self.process(place).is_full || self.is_at_rest(place);

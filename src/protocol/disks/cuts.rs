@@ -94,6 +94,9 @@ impl Cuts {
             let note = self.note();
             let may_be_needed = note.predates_loss(view) || !note.leads_to(view);
             self.clear(view, may_be_needed, out);
+            if planted.has(Defect::JoinerEmpties) {
+                self.note_mut().settle();
+            }
         } else if !self.is_attached() {
             self.note_mut().purged = view.epoch;
         }
