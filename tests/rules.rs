@@ -12,6 +12,7 @@ mod model_data;
 mod model_disks;
 mod model_ids;
 mod model_lease;
+mod model_outage;
 mod model_part;
 mod model_views;
 mod model_waves;

@@ -1,0 +1,58 @@
+//! Plants defects in the rules of an outage. The model must find each of them.
+
+use statekeeper::protocol::defect::Defect;
+
+use super::actor::Wrong;
+use super::*;
+
+/// Each scene is among so many states of the cluster.
+const STATES: usize = 500;
+
+/// At `TEST_DEPTH=quick` the scene need not be among the first states.
+fn assert_caught(defect: Defect, config: Config, expected: Wrong) {
+    let planted = Config {
+        planted: defect.into(),
+        ..config
+    };
+    let graph = Graph::explore(&planted, at_depth(FIRST, STATES, STATES));
+    match graph.check() {
+        Err((wrong, scene)) => assert_eq!(wrong, expected, "\n{scene}"),
+        Ok(_) => assert!(
+            at_depth(!graph.is_complete, false, false),
+            "{defect:?} breaks nothing"
+        ),
+    }
+}
+
+#[test]
+fn a_cluster_that_serves_all_keys_starts_the_missing_actors_anew() {
+    assert_caught(Defect::OutageIgnored, TWO_OF_FIVE, Wrong::Lost);
+}
+
+#[test]
+fn a_copy_that_counts_as_a_proof_may_be_outdated() {
+    let config = Config {
+        rankings: &["daeb"],
+        ..TWO_OF_FIVE
+    };
+    assert_caught(Defect::AnyCopyProves, config, Wrong::StaleRead);
+}
+
+#[test]
+fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
+    assert_caught(Defect::FirstRankingOnly, THREE_OF_SEVEN, Wrong::StaleRead);
+}
+
+#[test]
+fn a_horizon_that_moves_during_an_outage_shuts_the_missing_stores_out() {
+    let config = Config {
+        rankings: &[],
+        ..TWO_OF_FIVE
+    };
+    assert_caught(Defect::HorizonMovesInOutage, config, Wrong::Stuck);
+}
+
+#[test]
+fn an_outage_that_ends_after_a_minute_loses_the_missing_actors() {
+    assert_caught(Defect::TimeGivesUp, TWO_OF_FIVE, Wrong::Lost);
+}

@@ -1,0 +1,229 @@
+//! One node: the shipped [`Disks`], and a store that has only its note. The records of the actor are in `actor.rs`.
+
+use std::hash::{Hash, Hasher};
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::disks::{Disks, Effect, Folder, Found, Input, Note};
+use statekeeper::protocol::types::{FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::view::View;
+
+use super::actor::Event;
+
+/// A node, by its place in the alphabet.
+pub(super) type Place = usize;
+
+/// A set of nodes, one bit each.
+pub(super) type Places = u8;
+
+pub(super) const NAMES: &str = "abcdefg";
+
+pub(super) const NODES: usize = NAMES.len();
+
+/// After this time a regular cut is due.
+const DUE: Millis = Millis(400);
+
+#[derive(Clone)]
+pub(super) struct Node {
+    /// The running incarnation, or else the last one.
+    pub(super) me: Member,
+    /// What a reader finds in the store. A store that was ever written has records of other actors.
+    pub(super) store: Found,
+    /// None if the node does not run.
+    disks: Option<Disks>,
+    /// The clock moves only when the store is written or read.
+    now: Millis,
+    /// The note of an [`Effect::Clear`] that the disk has not carried out yet, and whether the records are to be set aside.
+    pub(super) to_clear: Option<(Box<Note>, bool)>,
+    /// Whether [`Effect::Purged`] has come in the installed view.
+    pub(super) is_purged: bool,
+}
+
+impl Node {
+    pub(super) fn new(place: Place) -> Self {
+        Self {
+            me: Member {
+                folder: Some(FolderId(place as u64)),
+                knows_outages: true,
+                ..Member::new(NodeId::new(&NAMES[place..=place], 0), "")
+            },
+            store: Found::default(),
+            disks: None,
+            now: Millis(0),
+            to_clear: None,
+            is_purged: false,
+        }
+    }
+
+    pub(super) fn start(&mut self, planted: Planted) {
+        self.me.id.incarnation += 1;
+        let folder = Folder::new(FolderId(self.place() as u64), self.store.clone());
+        (self.disks, self.now) = (Some(Disks::new(Some(folder), planted)), Millis(0));
+    }
+
+    pub(super) fn stop(&mut self) {
+        (self.disks, self.to_clear, self.is_purged) = (None, None, false);
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        self.disks.is_some()
+    }
+
+    pub(super) fn disks(&self) -> &Disks {
+        self.disks.as_ref().expect("the node runs")
+    }
+
+    pub(super) fn disks_mut(&mut self) -> &mut Disks {
+        self.disks.as_mut().expect("the node runs")
+    }
+
+    pub(super) fn folder(&self) -> &Folder {
+        self.disks().folder().expect("each node has a store")
+    }
+
+    /// See [`Disks::have_all`].
+    pub(super) fn have_all(&self, view: &View) -> bool {
+        self.disks().have_all(self.now, view).is_some()
+    }
+
+    /// Installs a view. If it waits, the node reads its store, and the cut that comes before that fails.
+    pub(super) fn install(&mut self, view: &View, events: &mut Vec<Event>) {
+        let (now, me, mut effects) = (self.now, self.me.id.clone(), Vec::new());
+        self.is_purged = false;
+        self.disks_mut().install(now, &me, view, &mut effects);
+        self.carry_out(effects, false, events);
+        if !view.waits() {
+            self.disks_mut().note_losses(view.losses());
+        }
+        while view.waits() && self.folder().is_read.is_none() {
+            self.drive(view, false, events);
+        }
+    }
+
+    /// Lets time pass until a cut is due, and lets the rules act. The cut fails unless the node `writes`.
+    pub(super) fn drive(&mut self, view: &View, writes: bool, events: &mut Vec<Event>) {
+        self.now = self.now + DUE;
+        let (now, mut effects) = (self.now, Vec::new());
+        self.disks_mut().drive(now, view, &mut effects);
+        self.carry_out(effects, writes, events);
+    }
+
+    pub(super) fn ping(&mut self, to: &mut Self) {
+        let (now, later) = (self.now, to.now);
+        let progress = self.disks_mut().progress_for(now, &to.me.id);
+        let progress = progress.expect("each node has a store");
+        to.disks_mut().hear(later, &self.me.id, progress);
+    }
+
+    fn carry_out(&mut self, effects: Vec<Effect>, writes: bool, events: &mut Vec<Event>) {
+        for effect in effects {
+            let answer = self.answer(effect, writes, events);
+            let now = self.now;
+            answer
+                .into_iter()
+                .for_each(|it| self.disks_mut().handle(now, it));
+        }
+    }
+
+    fn answer(&mut self, effect: Effect, writes: bool, events: &mut Vec<Event>) -> Option<Input> {
+        match effect {
+            Effect::Read => {
+                self.clear(events);
+                return Some(Input::Read(Some(Box::new(self.store.clone()))));
+            }
+            Effect::Cut(cut) if writes => {
+                self.clear(events);
+                let written = cut.written(false, false);
+                self.store.note.clone_from(&written.note);
+                self.store
+                    .previous
+                    .take_if(|_| written.note.supersedes_previous());
+                return Some(Input::Written(Box::new(written)));
+            }
+            Effect::Cut(_) => return Some(Input::NotWritten),
+            Effect::Restore {
+                has_disk,
+                has_previous,
+                has_memory,
+                ..
+            } => {
+                events.push(Event::Restore {
+                    place: self.place(),
+                    has_disk,
+                    has_previous,
+                    has_memory,
+                });
+            }
+            Effect::Clear { note, sets_aside } => self.to_clear = Some((note, sets_aside)),
+            Effect::Purged(_) => self.is_purged = true,
+            Effect::Stalled | Effect::Sure(_) | Effect::AwaitQuiet | Effect::End(_) => {
+                unreachable!("no disk hangs, and no node is told to stop")
+            }
+        }
+        None
+    }
+
+    fn clear(&mut self, events: &mut Vec<Event>) {
+        let Some((note, sets_aside)) = self.to_clear.take() else {
+            return;
+        };
+        let own = self.store.has_records.then_some(self.store.note.purged);
+        let previous = own.into_iter().chain(self.store.previous).min();
+        self.store = Found {
+            note: *note,
+            has_records: true,
+            previous: previous.filter(|_| !sets_aside),
+            ..Found::default()
+        };
+        events.push(Event::Replace {
+            place: self.place(),
+            sets_aside,
+        });
+    }
+
+    fn place(&self) -> Place {
+        place_of(&self.me.id)
+    }
+}
+
+/// [`Disks`] has clocks and counters that only grow. Only what it shows tells two nodes apart.
+impl Hash for Node {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let shown = self
+            .disks
+            .as_ref()
+            .map(|it| (it.folder(), it.holds_answers()));
+        (
+            self.me.id.incarnation,
+            &self.store,
+            shown,
+            &self.to_clear,
+            self.is_purged,
+        )
+            .hash(state);
+    }
+}
+
+pub(super) fn place_of(id: &NodeId) -> Place {
+    usize::from(id.name.as_str().as_bytes()[0] - b'a')
+}
+
+pub(super) const fn bit(place: Place) -> Places {
+    1 << place
+}
+
+pub(super) fn each(places: Places) -> impl Iterator<Item = Place> + Clone {
+    (0..NODES).filter(move |place| places & bit(*place) != 0)
+}
+
+/// The nodes of these names.
+pub(super) const fn named(names: &str) -> Places {
+    let (mut places, mut rest) = (0, names.as_bytes());
+    while let [name, others @ ..] = rest {
+        (places, rest) = (places | bit((*name - b'a') as Place), others);
+    }
+    places
+}
+
+pub(super) fn names(places: Places) -> String {
+    each(places).map(|place| &NAMES[place..=place]).collect()
+}
