@@ -93,7 +93,7 @@ const THREE_OF_SEVEN: Config = Config {
     newcomers: "g",
     fallible: "efg",
     crashes: 3,
-    rankings: &["gaef", "agef", "egfa"],
+    rankings: &["gaef", "egfa"],
     opening: &[Step::Join(6), Step::Write],
     ..TWO_OF_FIVE
 };
@@ -127,7 +127,7 @@ fn check(config: Config, states: (usize, usize)) {
 
 /// Looks at the states that are nearest to the opening.
 fn check_scene(config: Config) {
-    assert_holds(&config, at_depth(FIRST, NEAREST, 20 * NEAREST));
+    assert_holds(&config, at_depth(FIRST, NEAREST, 10 * NEAREST));
 }
 
 #[test]

@@ -77,8 +77,10 @@ impl Cluster {
     }
 
     fn crash_two(&mut self) {
-        self.net.kill(D);
-        self.net.kill(E);
+        for place in [D, E] {
+            self.net.kill(place);
+            self.net.sims[place].disk_orders.clear();
+        }
         self.hung = None;
         self.until("two are evicted", |it| it.net.seen_by(0) == [0, 1, 2]);
     }
