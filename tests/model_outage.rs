@@ -227,5 +227,26 @@ fn a_second_outage_may_follow_the_first() {
     check_scene(config);
 }
 
+/// Two barriers move a key to d and e, which crash before their stores have it.
+#[test]
+fn members_that_have_gone_earlier_may_have_the_only_durable_copies() {
+    const OPENING: &[Step] = &[
+        Step::Crash(named("f")),
+        Step::Barrier,
+        Step::Crash(named("g")),
+        Step::Barrier,
+        Step::Crash(named("de")),
+    ];
+    check_scene(Config {
+        founders: "abcdefg",
+        fallible: "defg",
+        crashes: 4,
+        calls: 0,
+        rankings: &["fgdeab"],
+        opening: OPENING,
+        ..TWO_OF_FIVE
+    });
+}
+
 #[cfg(debug_assertions)]
 mod defects;

@@ -1,7 +1,7 @@
 //! The views and the notes at one moment, and what can happen next. Nothing here depends on an actor.
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::disks::Roll;
+use statekeeper::protocol::disks::{Roll, Seat};
 use statekeeper::protocol::outage::{Absent, Outage, Ranking};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper::protocol::view::View;
@@ -268,7 +268,14 @@ impl Cluster {
                 has_all: false,
             })
         };
-        let absent = self.vanished.iter().map(absent).collect::<Option<_>>()?;
+        let absent: Vec<Absent> = self.vanished.iter().map(absent).collect::<Option<_>>()?;
+        let is_covered = |seat: &Seat| {
+            next.members.iter().any(|it| it.folder == seat.folder)
+                || absent.iter().any(|it| it.folder == seat.folder)
+        };
+        if !seats.iter().all(is_covered) {
+            return None;
+        }
         let outage = Outage {
             since: next.epoch,
             base,

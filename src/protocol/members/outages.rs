@@ -18,7 +18,7 @@ use super::facts::Facts;
 use super::interface::{Effect, Failure, answer};
 use super::restore::Limits;
 use crate::protocol::defect::Defect;
-use crate::protocol::disks::{Absence, Folder, Note};
+use crate::protocol::disks::{Absence, Folder, Note, Seat};
 use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -169,7 +169,13 @@ pub(super) fn open<'a>(
         rankings: rankings.to_vec(),
         absent: vanished.map(absent).collect::<Option<_>>()?,
     };
-    (outage.narrowed()).filter(|_| next.outages().len() < OUTAGES_MAX)
+    // A member that has gone earlier may have the only durable copy of a key, unless the disks have had a base since.
+    let is_covered = |seat: &Seat| {
+        next.members.iter().any(|it| it.folder == seat.folder)
+            || outage.absent.iter().any(|it| it.folder == seat.folder)
+    };
+    let can_tell = note.seats.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
+    outage.narrowed().filter(|_| can_tell)
 }
 
 /// Whether `joiner` has a store that an outage misses. `shown` is that store, if the joiner has shown it.

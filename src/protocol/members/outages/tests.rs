@@ -1,6 +1,6 @@
 //! Tests how members with stores open and end an outage. Of five members, d and e go missing.
 
-use crate::protocol::disks::{self, Folder, Found};
+use crate::protocol::disks::{self, Folder, Found, Note};
 use crate::protocol::members::tests::*;
 use crate::protocol::types::FolderId;
 
@@ -173,6 +173,29 @@ fn an_outage_has_the_rankings_of_views_whose_barrier_was_not_complete() {
         cluster.crash_two();
         matches!(cluster.view().outages(), [outage] if outage.rankings == [joined])
     });
+}
+
+/// c has gone a moment before d and e. The barrier in between was complete, but its copies may be on no disk.
+#[test]
+fn no_outage_opens_while_an_earlier_member_may_have_the_only_durable_copy() {
+    let all = Cluster::planted(5, Planted::NONE).view().clone();
+    let ids = Vec::from_iter(all.ids().cloned());
+    let four = all.next(&ids[2..D], None, &[]);
+    let next = four.next(&ids[D..], None, &[]);
+    let open = |note: &Note| {
+        super::open(
+            &next,
+            (four.epoch, &[four.ranking()]),
+            ids[D..].iter(),
+            note,
+        )
+    };
+    let mut note = Note::default();
+    note.enter(&all);
+    note.enter(&four);
+    assert_eq!(open(&note), None);
+    note.settle();
+    assert!(open(&note).is_some());
 }
 
 #[test]
