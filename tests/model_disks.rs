@@ -18,9 +18,9 @@
 //! previous and outdated stores included. A node deletes a previous store only when the working disks have all copies.
 //!
 //! The model has no second backup, no fourth node, no sites, no nodes without folders, no rewrites and no planned stops. It has no
-//! damaged stores, and three nodes cannot have an outage: see `model_outage.rs`. Two views of three nodes cannot both serve, so it says nothing
-//! about two clusters. One of two members cannot know whether the other has gone on with a newcomer; no search has enough mishaps for
-//! that scene.
+//! damaged stores, and three nodes cannot have an outage: see `model_outage.rs`. Two views of three nodes cannot both serve, so it says
+//! nothing about two clusters. One of two members cannot know whether the other has gone on with a newcomer; no search has enough mishaps
+//! for that scene.
 
 mod node;
 mod print;

@@ -23,7 +23,7 @@
 //! | the way of a request | `intake`, `routing`, `forwards`, `suspects`, `timers` |
 //! | the home of a key | `directory`, `inquiry`, `locate`, `census` |
 //! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
-//! | the slots, with the copies that they lack | `slots`, and within it `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
+//! | the slots, with the copies that they lack | `slots`, with `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
 //! | what waits, and its limits | `books`, `wanted`, `parked` |
 //! | the view | `layout`, `proof`, `barrier`, `context`, `checks` |
 //! | vocabulary and containers, without rules | `messages`, `effect`, `store` |

@@ -49,7 +49,7 @@ pub(super) struct Promise {
     pub(super) is_restored: bool,
     /// Whether it has told of a possible loss since then.
     pub(super) is_told: bool,
-    /// Whether a folder was lost or replaced, or the cluster has ceased to wait for one.
+    /// Whether a folder was lost or replaced, the cluster has ceased to wait for one, or an operator has let an outdated one count.
     pub(super) lacks_folder: bool,
 }
 

@@ -97,7 +97,7 @@ impl World {
             let (process, disk) = self.at(place);
             process.finish_reading(disk, &waiting);
         }
-        let (next, is_impatient) = self.call_roll(config, there, &waiting)?;
+        let (next, is_excused) = self.call_roll(config, there, &waiting)?;
         let restored = next.restored()?.clone();
         let read = each(there).map(|place| self.process(place));
         let newest = read
@@ -105,7 +105,7 @@ impl World {
             .max()?;
         self.promise.is_restored = true;
         self.promise.is_told |= restored.is_lossy;
-        self.promise.lacks_folder |= is_impatient;
+        self.promise.lacks_folder |= is_excused;
         let holders = each(there).filter(|it| restored.holders.contains(&self.process(*it).me.id));
         let holders = holders.map(bit).sum();
         let cluster = self.cluster_mut();
@@ -117,7 +117,8 @@ impl World {
         Some(())
     }
 
-    /// Decides as `Restore::next_view` does. Also returns whether the patience with some node has run out.
+    /// Decides as `Restore::next_view` does. Also returns whether the nodes go on without a store after their minute, or an operator lets
+    /// an outdated store count. Then the promise for all stores does not hold.
     fn call_roll(&self, config: &Config, there: Places, waiting: &View) -> Option<(View, bool)> {
         let processes = each(there).map(|place| self.process(place));
         let folders = processes.map(|it| (&it.me.id, it.folder())).collect();
@@ -139,7 +140,7 @@ impl World {
         let leader = &self.process(each(there).next()?).me.id;
         let epoch = roll.last_epoch().max(waiting.epoch);
         let next = roll.restore(waiting, epoch.after_stop(self.dice(config), leader));
-        Some((next, is_impatient))
+        Some((next, is_impatient || !roll.outdated().is_empty()))
     }
 
     /// Without a clock, these are the worst dice: a later jump is shorter than an earlier one.
