@@ -13,6 +13,12 @@ pub(super) enum Wrong {
     LostInSilence,
     /// A state is missing, although all folders are there.
     LostNeedlessly,
+    /// The cluster goes on after a loss without the latest version that its stores have.
+    LeftOut,
+    /// A node has deleted a previous store before the disks had all copies.
+    DeletedEarly,
+    /// A newcomer reports that the cluster has started from old copies, although no store was harmed.
+    FalseAlarm,
     /// The next change would get a version that is not above those that clients have seen.
     VersionRepeats,
     /// The nodes that are left cannot come to serve any more, although nothing else fails.
@@ -43,7 +49,7 @@ pub(super) struct Promise {
     pub(super) is_restored: bool,
     /// Whether it has told of a possible loss since then.
     pub(super) is_told: bool,
-    /// Whether a folder was lost or replaced, or the cluster has ceased to wait for one.
+    /// Whether a folder was lost or replaced, the cluster has ceased to wait for one, or an operator has let an outdated one count.
     pub(super) lacks_folder: bool,
 }
 

@@ -18,7 +18,7 @@ use super::facts::Facts;
 use super::interface::{Effect, Failure, answer};
 use super::restore::Limits;
 use crate::protocol::defect::Defect;
-use crate::protocol::disks::{Absence, Folder, Note};
+use crate::protocol::disks::{Absence, Folder, Note, Seat};
 use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -103,7 +103,8 @@ impl Outages {
             let waited = facts.now - self.seen_at(&outage).unwrap_or(facts.now);
             let is_late = limits.give_up_after.is_some_and(|it| waited >= it)
                 || facts.planted.has(Defect::TimeGivesUp) && waited >= limits.for_one_store();
-            let is_witness = |it: &Absent| view.has_back(it) && it.has_all;
+            let are_all_back = outage.absent.iter().all(|it| view.has_back(it));
+            let is_witness = |it: &Absent| view.has_back(it) && (it.has_all || are_all_back);
             let may_come = |it: &Absent| is_awaited(view, it) && !has_store(view, it);
             if outage.absent.iter().any(is_witness) {
                 if is_durable && (has_waited || is_late || !outage.absent.iter().any(may_come)) {
@@ -168,7 +169,13 @@ pub(super) fn open<'a>(
         rankings: rankings.to_vec(),
         absent: vanished.map(absent).collect::<Option<_>>()?,
     };
-    (outage.narrowed()).filter(|_| next.outages().len() < OUTAGES_MAX)
+    // A member that has gone earlier may have the only durable copy of a key, unless the disks have had a base since.
+    let is_covered = |seat: &Seat| {
+        next.members.iter().any(|it| it.folder == seat.folder)
+            || outage.absent.iter().any(|it| it.folder == seat.folder)
+    };
+    let can_tell = note.seats.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
+    outage.narrowed().filter(|_| can_tell)
 }
 
 /// Whether `joiner` has a store that an outage misses. `shown` is that store, if the joiner has shown it.
@@ -201,3 +208,6 @@ fn is_awaited(view: &View, absent: &Absent) -> bool {
 fn has_store(view: &View, absent: &Absent) -> bool {
     view.members.iter().any(|it| it.folder == absent.folder)
 }
+
+#[cfg(test)]
+mod tests;
