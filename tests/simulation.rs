@@ -87,7 +87,7 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss nine more. The model checks find them,
+/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss twelve more. The model checks find them,
 /// or the tests of the rule.
 #[cfg(debug_assertions)]
 const UNSEEN: [Defect; 38] = [
