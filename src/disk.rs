@@ -41,7 +41,7 @@ pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::{Contents, Damage, Store};
 
 /// How an operator gets the records of stopped stores into a cluster.
-pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE', then 'import FILE'";
+pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE' on the stopped or copied data directories of all nodes, then 'import FILE'";
 
 /// Names these directories in a message.
 pub(crate) fn listed(dirs: &[std::path::PathBuf]) -> String {

@@ -172,9 +172,13 @@ impl fmt::Display for ViewInfo {
         let is_over = |nodes: &[NodeName]| !nodes.iter().any(|it| missing.contains(it));
         for (epoch, nodes) in self.possible_loss.iter().filter(|(_, it)| is_over(it)) {
             let (epoch, nodes) = (epoch.0, list(nodes));
+            let result = match self.status {
+                Status::Joining => STILL_AWAITED,
+                _ => "what only they held is lost; 'accept_loss' ends this notice",
+            };
             write!(
                 f,
-                "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes} vanished at once; what only they held is lost; 'accept_loss' ends this notice"
+                "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes} vanished at once; {result}"
             )?;
         }
         Ok(())
@@ -215,6 +219,9 @@ impl fmt::Display for TimerInfo {
             .map_or(Ok(()), |every| write!(f, ", every {every:?}"))
     }
 }
+
+/// The advice for a possible loss while the whole cluster waits for disks.
+pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'accept_loss' gives up what only the missing ones have";
 
 /// Says what it means that these nodes are missing, and what to do.
 pub(crate) fn outage(missing: &[NodeName]) -> String {

@@ -68,11 +68,10 @@ const OF_OUTAGES: [Defect; 4] = [
 
 /// The defects that runs with disks must find.
 #[cfg(debug_assertions)]
-const OF_DISKS: [Defect; 7] = [
+const OF_DISKS: [Defect; 6] = [
     Defect::LossFromLatest,
     Defect::OldCopyUnseen,
     Defect::JoinerKeeps,
-    Defect::RemovedAtOnce,
     Defect::BaseWithoutRound,
     Defect::SureOnOne,
     Defect::AnswersFirst,
@@ -87,10 +86,10 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss twelve more. The model checks find them,
+/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss thirteen more. The model checks find them,
 /// or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 38] = [
+const UNSEEN: [Defect; 39] = [
     Defect::WavesAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
@@ -126,6 +125,7 @@ const UNSEEN: [Defect; 38] = [
     Defect::StaleFolderCounts,
     Defect::BlankBeforeDisks,
     Defect::SurvivorsGoOn,
+    Defect::RemovedAtOnce,
     Defect::FirstRankingOnly,
     Defect::JoinerEmpties,
     Defect::OutdatedLeftOut,

@@ -88,9 +88,10 @@ impl Desk {
                 }
                 loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
                 let stocks = loaded.map_or_else(empty, |it| it.stocks);
-                for ((part, mut stock), previous) in shared.parts.iter().zip(stocks).zip(previous) {
-                    stock.merge(previous);
-                    let stock = Box::new(stock.for_part(&off_disk, has_memory));
+                for ((part, stock), previous) in shared.parts.iter().zip(stocks).zip(previous) {
+                    // The merge comes last. After it, the removal of a key that stays off the disk would write its name there.
+                    let mut stock = Box::new(stock.for_part(&off_disk, has_memory));
+                    stock.merge(previous.for_part(&off_disk, has_memory));
                     part.inbox.push(ToPart::Restore(stock));
                 }
                 return;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use crate::disk::RESCUE;
 use crate::error::waits_for;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
@@ -414,7 +415,7 @@ impl MembersActor {
             {
                 let store = store.display();
                 warn!(target: journal::TARGET, node = %shared.name,
-                    "the new cluster does not use the records in {store}; to get them, run 'statekeeper --export-stores {store} > FILE' and type 'import FILE'");
+                    "the new cluster does not use the records in {store}; to get them, run {RESCUE}");
             }
         });
     }

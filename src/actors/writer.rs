@@ -36,8 +36,6 @@ use super::journal::TARGET;
 use super::messages::{ToDisks, ToMembers, ToPart};
 use super::part::PartHandle;
 
-pub(crate) use load::log_damage;
-
 /// What the thread is to do.
 pub(crate) enum Order {
     Read,
@@ -166,6 +164,11 @@ impl Writer {
     pub(crate) fn cut_power(&self) {
         self.gauges.is_off.store(true, Relaxed);
     }
+}
+
+/// Logs a damaged file of a store that is used all the same.
+pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
+    warn!(target: TARGET, %node, "{damage}: this node reads all records that are intact, and other nodes may have the rest; check this disk");
 }
 
 struct Thread {
@@ -342,7 +345,7 @@ impl Thread {
         let aside = self.store.replace(&note, sets_aside)?;
         if !aside.is_empty() {
             let aside = listed(&aside);
-            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, stop this node and run {RESCUE}");
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, run {RESCUE}");
         }
         self.unwritten.clear();
         (self.rewrite, self.lacks_records) = (None, false);

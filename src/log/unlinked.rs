@@ -146,11 +146,11 @@ impl Why {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
             Self::HasFolder => format!("start {it}"),
-            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder (a backup must replace the folders of all nodes)"),
+            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder (a backup must replace the folders of all nodes), or see in the log there whether records were set aside"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadsFolder => "wait a moment".to_owned(),
             Self::SameFolder => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
-            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back".to_owned(),
+            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the folders of all nodes".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }
     }

@@ -132,6 +132,7 @@ fn possible_loss(view: &ViewInfo) -> Option<String> {
             "this node answers nobody, since something may be lost; start the lost nodes if they have disks, or type 'accept_loss'".to_owned(),
         ),
         _ if view.possible_loss.is_empty() => None,
+        Status::Joining => Some(format!("{vanished} vanished at once; {}", info::STILL_AWAITED)),
         _ => Some(format!(
             "{vanished} vanished at once, and what only they held is lost; 'accept_loss' ends this alarm"
         )),

@@ -1,19 +1,14 @@
 //! Reads the store and the previous ones into a stock for each shard, for a cold start.
 
-use super::Thread;
+use super::{Thread, log_damage};
 use crate::actors::journal::TARGET;
 use crate::actors::messages::Loaded;
 use crate::actors::part::part_of;
-use crate::disk::{Contents, Damage, Entry, Error, read_store};
+use crate::disk::{Contents, Entry, Error, read_store};
 use crate::log::warn;
 use crate::protocol::PARTS;
 use crate::protocol::engine::Stock;
-use crate::protocol::types::{KeyRef, NodeName};
-
-/// Logs a damaged file of a store that is used all the same.
-pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
-    warn!(target: TARGET, %node, "{damage}: this node reads all records that are intact, and other nodes may have the rest; check this disk");
-}
+use crate::protocol::types::KeyRef;
 
 impl Thread {
     /// Reads all records into a stock for each part.

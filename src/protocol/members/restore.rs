@@ -328,10 +328,12 @@ impl Restore {
         let awaited = roll.awaited().into_iter();
         let mut awaited = Vec::from_iter(awaited.map(|(seat, why)| (seat.life.clone(), why)));
         awaited.retain(|(life, _)| !is_forgotten(life));
-        // An operator who forgets a node has accepted the loss, so the outdated stores need no word of their own.
+        // An operator who forgets a node has accepted the loss, so the outdated stores need no word of their own. Nor is
+        // the operator asked while a node is missing, which may bring everything.
         let outdated = roll.outdated();
         let mut lives = outdated.iter().map(|(life, _)| (*life).clone());
         if outdated.is_empty()
+            || awaited.iter().any(|(_, why)| *why == Absence::NotThere)
             || lives.any(|it| is_forgotten(&it))
             || roll.left_out().iter().any(is_forgotten)
         {

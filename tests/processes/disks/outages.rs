@@ -137,7 +137,7 @@ fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
             );
         }
         for player in active.iter().chain(created) {
-            assert_eq!(a.ask(&format!("delete_player {player}")), "ok");
+            assert_eq!(a.ask(&format!("delete_player {player}")), "deleted");
         }
     });
     stage.check_all();

@@ -26,7 +26,9 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
     if !absent.is_empty() {
         let effect = match merge.is_covered() {
             true => "may lack their last changes and newest actors".to_owned(),
-            false => format!("may lack actors, and 'import' needs {ALLOW_INCOMPLETE} for it"),
+            false => format!(
+                "may lack actors, and 'import' needs {ALLOW_INCOMPLETE} for it; it may also have outdated states and deleted actors, so do not use --replace"
+            ),
         };
         warn(&format!(
             "no current, undamaged store of these members was given: {}; the export {effect}; if you have their NAME.disk directories, name them too",
