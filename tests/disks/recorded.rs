@@ -3,6 +3,7 @@
 //! ```text
 //!   tests/folders/1/cluster/node0.disk …     format 1: the folders of a cluster of three
 //!   tests/folders/1/solo/solo.disk           and that of a solo node
+//!   tests/folders/1-checksums                the same format, with a checksum for each entry
 //! ```
 //! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If this test fails, the product is wrong.
 //! Each set has a deleted server, timers, several files, and one torn end. The cluster also has records that were removed since they
@@ -278,6 +279,8 @@ async fn stop_all(cluster: &Cluster) -> Res {
 
 /// Cuts off the end of the last frame, which has no records and says that the store was closed.
 fn tear(folder: &Path) -> Res {
+    // This file says that the frame is durable, which would make the cut a damage.
+    fs::remove_file(folder.join("records/newest"))?;
     let last = records_in(folder).pop().ok_or("no records")?;
     let file = OpenOptions::new().write(true).open(last)?;
     Ok(file.set_len(file.metadata()?.len() - 10)?)

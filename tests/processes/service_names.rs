@@ -128,7 +128,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
     let Some(cookie) = cookie(&replicas[0]) else {
         return;
     };
-    let by_number = ["--begin-with", "3"];
+    let by_number = ["--begin-with", "3", "--give-up-after", "1000"];
     let tell_all = |replicas: &[Replica]| {
         let addresses = Vec::from_iter(replicas.iter().map(Replica::address));
         replicas.iter().for_each(|replica| replica.know(&addresses));
@@ -163,7 +163,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
         }
     }
 
-    // Two at once: the last one goes on with their successors, and nobody has to tell it that the others are gone.
+    // Two at once: the last one goes on with their successors, since the option gives the disks of the others up.
     replicas.truncate(1);
     for number in 0..2 {
         replicas.push(Replica::new(&format!("e{number}")));

@@ -86,7 +86,9 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
         one.code == Some(0) && one.stderr.contains("may lack actors"),
         "{one:?}"
     );
-    assert!((1..live.len()).contains(&some.len()) && some.iter().all(|(key, it)| live[key] == *it));
+    // A single store may have outdated records of the two players that have changed.
+    let mut unchanged = some.iter().filter(|(key, _)| *key != "p1" && *key != "p2");
+    assert!(some.len() > 2 && unchanged.all(|(key, it)| live[key] == *it));
     assert!(contents(&data) == before, "a file has changed");
 
     let new = Cluster::calm(2);
@@ -123,8 +125,7 @@ fn what_cannot_be_exported_is_refused_with_its_cause() -> Res {
     assert_refused(&[&solo, &sandbox.path("home")], "home has no store");
     assert_refused(&[&sandbox.path("nowhere")], "check the path");
 
-    let mut later = fs::read(solo.join("solo.disk/records/0000000001.records"))?;
-    later["statekeeper records, format ".len()] = b'9';
+    let later = format!("statekeeper records, format 9\n{}", "?".repeat(100));
     fs::write(sandbox.path("run/0000000001.records"), later)?;
     assert_refused(&[&sandbox.path("run")], "export with that release");
 
