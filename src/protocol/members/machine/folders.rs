@@ -39,7 +39,7 @@ impl Members {
             waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
         waits.sort_by(|a, b| a.0.cmp(&b.0));
-        waits.dedup();
+        waits.dedup_by(|later, first| later.0 == first.0);
         waits
     }
 
