@@ -11,7 +11,7 @@ use crate::support::namespaces::Namespaces;
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
-use crate::support::wait_until;
+use crate::support::{wait_for, wait_until};
 
 /// Adds a node that others find at a host which only it knows.
 fn add(cluster: &Cluster, machines: &Namespaces, name: &str, list: &str) -> Arc<Node> {
@@ -82,7 +82,12 @@ fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
         });
         cluster.wait_serving();
         let total = (number + 1).to_string();
-        assert_eq!(cluster.node(name).reward("player1", 1), total);
+        // Another change of the state can end the first wait, so the node may only now lose its lease.
+        let answer = wait_for("the node answers", || {
+            let answer = cluster.node(name).reward("player1", 1);
+            Some(answer).filter(|it| !it.starts_with("error: suspended"))
+        });
+        assert_eq!(answer, total);
     }
 }
 
