@@ -1,4 +1,4 @@
-//! What is where in the `NAME.disk` of a node.
+//! Names the files and the stores in the `NAME.disk` of a node.
 //!
 //! ```text
 //!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last

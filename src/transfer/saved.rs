@@ -19,11 +19,11 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import does not read this.
     pub version: Version,
-    /// What it had.
+    /// Its state and timers.
     pub content: Content,
 }
 
-/// What a server takes along. Its memory of requests stays behind.
+/// The state and the timers of an exported actor. The ids of its requests are not exported.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Content {
     /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
@@ -39,7 +39,7 @@ pub struct Content {
 pub struct SavedTimer {
     /// Empty for the timer of `send_after`.
     pub name: String,
-    /// When it rings next, since 1970.
+    /// The time when the timer fires next, in milliseconds since 1970.
     pub due_ms: u64,
     /// The time between two rounds. 0 if it rings once.
     pub every_ms: u64,

@@ -66,7 +66,7 @@ pub(super) struct Process {
     pub(super) removal: Removal,
     /// What the node has read for a view that waits.
     pub(super) stock: Option<Version>,
-    /// What it has read in its previous stores.
+    /// The version that the node has read from its previous stores.
     pub(super) previous_stock: Option<Version>,
     pub(super) to_clear: Option<Clear>,
     pub(super) is_full: bool,

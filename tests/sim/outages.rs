@@ -16,7 +16,7 @@ use super::run::{Counts, Failure, judged, picture};
 /// How many keys there are.
 const KEYS: usize = 12;
 
-/// What most runs have in the place of the minute for which the nodes wait for one store.
+/// The time for which the nodes wait for one store in most runs, in place of a minute.
 const SHORT_MINUTE: Millis = Millis(5_000);
 
 /// One run.
@@ -268,7 +268,7 @@ impl Outages {
         Ok(())
     }
 
-    /// The operator may lose patience.
+    /// The operator may end the wait for the missing stores.
     fn operate(&mut self) {
         let cluster = &mut self.run.cluster;
         let waiting = cluster

@@ -1,4 +1,4 @@
-//! What a store tells the next process: a refused or stalled checkpoint, and a failed fsync.
+//! Marker files tell the next process of a refused or stalled checkpoint, and of a failed fsync.
 
 use super::*;
 use crate::disk::Refusal;

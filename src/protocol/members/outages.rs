@@ -23,7 +23,7 @@ use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// What this node needs to end the outages of its view.
+/// The pending commands and the times by which this node ends the outages of its view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Outages {
     orders: Commands<Order>,
@@ -33,7 +33,7 @@ pub(super) struct Outages {
     merged: (Epoch, Millis),
 }
 
-/// What an operator wants of the next view.
+/// A command of an operator that the next view carries out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Order {
     /// End all outages and notices up to that epoch.
