@@ -143,6 +143,36 @@ impl<'a> Operation<'a> {
     }
 }
 
+/// A request that has an answer although its actor does not exist.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Probe {
+    Delete,
+    State,
+    Timers,
+}
+
+impl Probe {
+    /// None also for a request with the id of a client, since a deleted actor may remember another answer to that.
+    pub(crate) fn of(request: &Request) -> Option<Self> {
+        match read_waiting(request.call()).filter(|_| !request.once)?.2 {
+            [DELETE] => Some(Self::Delete),
+            [STATE] => Some(Self::State),
+            [TIMERS] => Some(Self::Timers),
+            _ => None,
+        }
+    }
+
+    /// Its outcome at an actor that does not exist.
+    pub(crate) fn outcome_if_absent(self) -> Result<Blob, CallError> {
+        let outcome = match self {
+            Self::Delete => answered(&false),
+            Self::State => answered(&None::<()>),
+            Self::Timers => answered(&Vec::<()>::new()),
+        };
+        outcome.map_err(CallError::Codec)
+    }
+}
+
 /// Reads the number of a handler's call, and who waits for the answer. Returns what is asked as well.
 fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
     let mut waiting = Waiting::new();

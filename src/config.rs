@@ -1,6 +1,6 @@
 //! The configuration of a node: its name, the address where it listens, the shared secret, the timings and the limits.
 
-mod memory;
+pub(crate) mod memory;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -96,7 +96,8 @@ impl Config {
     /// The defaults for a node of that name.
     ///
     /// If the memory of this process is limited, as in a container, three of them follow the limit: `actors_max` takes at most half of
-    /// it, `awake_max` a quarter, and `waiting_bytes_max` an eighth. That counts small states: set them yourself if yours are larger.
+    /// it, `awake_max` a quarter, and `waiting_bytes_max` an eighth. That counts small states. Larger ones meet the
+    /// [memory budget](crate::guide::memory) first.
     pub fn new(name: impl Into<String>) -> Self {
         Self::within(memory::limit().unwrap_or(usize::MAX), name)
     }

@@ -70,11 +70,22 @@ pub enum Stopped {
     /// It left: somebody called [`Node::leave`](crate::Node::leave), whose result this is, or dropped its last handle.
     #[error("this node has left")]
     Left(Result<(), Failure>),
-    /// An internal actor or the network failed, by a defect of this crate, or was killed. The node did not go on without it.
-    #[error(
-        "this node has stopped, its inside failed: {0}; start it again, the other members have all that was acknowledged"
-    )]
+    /// An internal actor or the network failed, by a defect of this crate, or was killed. The node did not go on without it. A cold start
+    /// also fails if the records on the disk do not fit into the [memory](crate::guide::memory).
+    #[error("{}", failed_text(.0))]
     Failed(String),
+}
+
+/// How the reason of a cold start begins that lacks memory. Programs match [`Stopped`] exhaustively, so it cannot get a variant for this.
+pub(crate) const TOO_LITTLE_MEMORY: &str = "too little memory for a cold start";
+
+fn failed_text(reason: &str) -> String {
+    match reason.starts_with(TOO_LITTLE_MEMORY) {
+        true => format!("this node has stopped: {reason}"),
+        false => format!(
+            "this node has stopped, its inside failed: {reason}; start it again, the other members have all that was acknowledged"
+        ),
+    }
 }
 
 /// Why a node could not be connected. Both sides go on as before.
@@ -272,9 +283,10 @@ pub enum CallError {
     /// Too many requests wait already. Not carried out.
     #[error("overloaded, try again: too many requests wait on this node")]
     Overloaded,
-    /// There is no such server, and the key's home has as many servers as it may have. Existing servers go on. Not carried out.
+    /// The call would create an actor or grow a state, and there is no room: a node is out of [memory](crate::guide::memory), or has as
+    /// many actors as it may have. Reads, deletes and writes that do not grow go on. Not carried out.
     #[error(
-        "no room for a new name: the cluster has as many as it may have; delete some, start more nodes, or raise the limit on all"
+        "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, or raise the limit on all"
     )]
     Full,
     /// The key is empty, longer than 255 bytes, or has control characters. Not carried out.

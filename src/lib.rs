@@ -116,13 +116,14 @@ pub use net::Counters;
 #[doc(hidden)]
 pub use net::rights::is_mounted_secret;
 pub use node::names::Names;
+pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::{Node, NodeBuilder};
 pub use protocol::members::{Failure, Status};
 pub use protocol::part::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
-pub use vitals::{Alarm, AlarmKind, CallCounts, Vitals};
+pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, Vitals};
 
 /// The examples of the README, compiled.
 #[cfg(doctest)]

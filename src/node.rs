@@ -7,6 +7,7 @@ mod folder;
 mod life;
 pub(crate) mod names;
 mod platform;
+pub(crate) mod rebalance;
 mod transfer;
 mod vitals;
 
@@ -26,7 +27,7 @@ use tokio::sync::oneshot;
 
 use self::folder::Purpose;
 use self::life::Life;
-use self::platform::Platform;
+use self::platform::{Platform, Rebalancing};
 use crate::actors::client::{NodeCalls, WeakNodeCalls};
 use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::intake::Intake;
@@ -193,6 +194,42 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets how many bytes of memory the process may take, the program's own included: at least 64 MiB. By default that is the limit of its
+    /// container, or else the memory of its machine. Near the budget, writes that create or grow a state fail with [`CallError::Full`]:
+    /// see [memory](crate::guide::memory).
+    ///
+    /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a container does by default.
+    #[must_use]
+    pub fn memory_max(mut self, bytes: u64) -> Self {
+        self.platform.budget.bytes = Some(bytes);
+        self
+    }
+
+    /// Makes the cluster refuse growth as soon as the survivors of a lost node could not hold all copies. By default that only raises an
+    /// [alarm](crate::AlarmKind::NoFailoverRoom). It holds for the whole cluster if any member has it.
+    #[must_use]
+    pub fn reserve_for_failover(mut self) -> Self {
+        self.platform.budget.reserves_for_failover = true;
+        self
+    }
+
+    /// Sets for how long the members must be the same before actors [move](crate::guide::placement): 30 seconds by default. Give more than
+    /// the pause between two nodes of a rolling restart. After a member has gone, the wait is ten times as long.
+    ///
+    /// In a [`testing::Cluster`](crate::testing::Cluster), actors move by themselves only if this is set.
+    #[must_use]
+    pub fn rebalance_after(mut self, time: Duration) -> Self {
+        self.platform.rebalancing = Some(Rebalancing::After(time));
+        self
+    }
+
+    /// Lets actors move only when [`Node::rebalance`] asks for it. It holds for the whole cluster if any member has it.
+    #[must_use]
+    pub fn never_rebalance(mut self) -> Self {
+        self.platform.rebalancing = Some(Rebalancing::OnRequest);
+        self
+    }
+
     /// Makes the end of the node take all that its disk has not synced, as a power cut may.
     #[doc(hidden)]
     #[must_use]
@@ -271,6 +308,10 @@ impl NodeBuilder {
         };
         (self.is_solo, self.begins_anew) = (false, false);
         self.cuts = Some(Arc::clone(cuts));
+        self.platform.budget.ignores_process = true;
+        self.platform
+            .rebalancing
+            .get_or_insert(Rebalancing::OnRequest);
         self.play_power_cuts()
     }
 
@@ -457,7 +498,7 @@ impl Node {
         };
         let cluster = ClusterId(rand::random());
         let (hosts, off_disk) = (hosts_of(&types)?, off_disk(&types));
-        let (shared, runners) = inside(id.clone(), cluster, config, types, planted);
+        let (shared, runners) = inside(id.clone(), cluster, (config, &platform), types, planted);
         let intake = Intake {
             runners: runners.clone(),
             members: Arc::clone(&shared.members),
@@ -465,6 +506,7 @@ impl Node {
         let site = Some(Site::of(&boot::machine(), &platform.zone));
         let member = |addr: SocketAddr| Member {
             site,
+            reports_load: true,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -555,7 +597,7 @@ impl Node {
             ..Member::new(id.clone(), addr.to_string())
         };
         me.terms.backups = 0;
-        let (shared, runners) = inside(id, cluster, config, types, planted);
+        let (shared, runners) = inside(id, cluster, (config, &platform), types, planted);
         let view = View::alone(cluster, me);
         let door = Arc::default();
         let node = Self {
@@ -1099,15 +1141,17 @@ async fn blocking<T: Send + 'static>(
 fn inside(
     id: NodeId,
     cluster: ClusterId,
-    config: Config,
+    (mut config, platform): (Config, &Platform),
     types: HashMap<Kind, Arc<dyn ServerType>>,
     planted: Planted,
 ) -> (Arc<Shared>, Vec<Arc<Runner>>) {
+    platform.limit_waiting(&mut config);
     set_table_secret(rand::random());
     let shared = Arc::new_cyclic(|itself| {
         let calls = Arc::new(WeakNodeCalls(itself.clone()));
         Shared::new(calls, id, cluster, config, types, planted)
     });
+    platform.equip(&shared);
     let parts = shared.parts.iter().map(Arc::clone);
     let runners = parts.map(|part| Arc::new(Runner::new(part))).collect();
     (shared, runners)

@@ -50,6 +50,44 @@ pub struct Vitals {
     pub calls: Vec<CallCounts>,
     /// Its alarms.
     pub alarms: Vec<Alarm>,
+    /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the allocator keeps does not count.
+    pub memory_used: u64,
+    /// Its memory budget. None if the system names no limit, or if the node runs 0.2.8 or earlier.
+    pub memory_max: Option<u64>,
+    /// The anonymous resident memory of its process. None if that is not measured.
+    pub memory_resident: Option<u64>,
+    /// What its serialized states and copies take, with their dedup windows.
+    pub memory_stored: u64,
+    /// What the passivation of all its actors would free, at least.
+    pub memory_active: u64,
+    /// What it would need without active actors, after the loss of the member that stores most.
+    pub memory_after_failover: u64,
+    /// How many calls it has refused with [`CallError::Full`](crate::CallError::Full).
+    pub writes_refused: u64,
+    /// See [`Config::actors_max`](crate::config::Config::actors_max).
+    pub actors_max: u64,
+    /// How many bytes its records on the disk may take. None if it has no disk.
+    pub disk_max: Option<u64>,
+    /// How many bytes a state may have.
+    pub state_max: u64,
+    /// The largest state of each actor type that it hosts, among those that it owns or keeps.
+    pub largest_states: Vec<LargestState>,
+    /// How many of its actors were called in the last 30 seconds.
+    pub busy: u64,
+    /// How many actors it has [moved](crate::guide::placement) to other nodes.
+    pub moves: u64,
+}
+
+/// The largest state of one actor type on one node. A write on that node counts at once. Backups, and states that have shrunk, count within
+/// about five minutes for each million records.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LargestState {
+    /// The name of the actor type.
+    pub server_type: String,
+    /// The size of the serialized state.
+    pub bytes: u64,
 }
 
 /// The calls, reads and deletions that the clients of one node have asked of one server type. Casts and the calls of handlers do not count.
@@ -147,9 +185,22 @@ pub enum AlarmKind {
     TooMuchWaits,
     /// The members were started with different settings.
     OptionsDiffer,
+    /// The memory that passivation cannot free is above 70 % of the budget.
+    MemoryHigh = 8,
+    /// The memory is full, and writes that create or grow a state are refused.
+    MemoryFull,
+    /// This node could not take over its share of a lost node.
+    NoFailoverRoom,
+    /// This node has 80 % of the actors that it may have.
+    ActorsNearLimit,
+    /// The records on the disk take 80 % of their limit.
+    DiskNearLimit,
+    /// A state is larger than 3 MiB.
+    StateNearLimit,
     /// An alarm of a node of a later release.
     #[serde(other)]
-    Other,
+    // It keeps the number that it had when it was the eighth variant. Serde wants it last.
+    Other = 7,
 }
 
 impl AlarmKind {
@@ -159,9 +210,15 @@ impl AlarmKind {
         Self::PossibleLoss,
         Self::CopyMissing,
         Self::DiskFull,
+        Self::MemoryFull,
         Self::DiskBehind,
         Self::TooMuchWaits,
         Self::OptionsDiffer,
+        Self::NoFailoverRoom,
+        Self::MemoryHigh,
+        Self::ActorsNearLimit,
+        Self::DiskNearLimit,
+        Self::StateNearLimit,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -174,6 +231,12 @@ impl AlarmKind {
             Self::DiskBehind => "disk_behind",
             Self::TooMuchWaits => "too_much_waits",
             Self::OptionsDiffer => "options_differ",
+            Self::MemoryHigh => "memory_high",
+            Self::MemoryFull => "memory_full",
+            Self::NoFailoverRoom => "no_failover_room",
+            Self::ActorsNearLimit => "actors_near_limit",
+            Self::DiskNearLimit => "disk_near_limit",
+            Self::StateNearLimit => "state_near_limit",
             Self::Other => "other",
         }
     }

@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use crate::call::meter::Meter;
-use crate::call::{self, Asked, Calls, Version};
+use crate::call::{self, Asked, Calls, Probe, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::log::warn;
@@ -85,6 +85,7 @@ impl Shared {
         match answer {
             Answer::Overloaded => CallError::Overloaded,
             Answer::Full => {
+                self.memory().count_refusal();
                 let limit = &self.parts[0].this_node.throttles.refused;
                 if let Some(suppressed) = limit.pass() {
                     warn!(node = %self.name, suppressed, "{}", CallError::Full);
@@ -222,7 +223,7 @@ impl Calls for NodeCalls {
         };
         let patience = patience.unwrap_or(shared.config.call_timeout);
         let client = Client::new(patience, is_inside);
-        let of_handler = call::of_handler(&request);
+        let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
         let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
             Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
@@ -236,10 +237,12 @@ impl Calls for NodeCalls {
                 true => wait.answer().await,
                 false => timeout(patience, wait.answer()).await.ok().flatten(),
             };
-            match answer {
-                Some(Answer::Reply(outcome)) => Ok(outcome),
-                Some(other) => Err(shared.refusal(&other)),
-                None => Err(unanswered(&shared.parts[part], patience)),
+            match (answer, probe) {
+                (Some(Answer::Reply(outcome)), _) => Ok(outcome),
+                // The home has said that there is no such actor.
+                (Some(Answer::Full), Some(probe)) => probe.outcome_if_absent(),
+                (Some(other), _) => Err(shared.refusal(&other)),
+                (None, _) => Err(unanswered(&shared.parts[part], patience)),
             }
         };
         Ok(Asked::Later(match of_handler {

@@ -32,7 +32,7 @@ pub(super) struct Desk {
 
 impl Desk {
     /// Takes a message, and returns the input that it makes at once.
-    pub(super) fn take(&mut self, item: ToDisks) -> Option<Input> {
+    pub(super) fn take(&mut self, shared: &Shared, item: ToDisks) -> Option<Input> {
         match item {
             ToDisks::Input(input) => Some(input),
             ToDisks::Loaded(loaded) => {
@@ -41,6 +41,10 @@ impl Desk {
                     .map(|it| Box::new(it.contents.found.clone()));
                 self.loaded = loaded;
                 Some(Input::Read(found))
+            }
+            ToDisks::TooLarge(reason) => {
+                shared.fail(reason);
+                None
             }
             ToDisks::Sure { since, port } => {
                 self.waiting.push((since, port));

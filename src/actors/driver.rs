@@ -7,8 +7,11 @@
 //!                               └─▶ frames ───▶ links to other nodes
 //! ```
 
+mod residency;
+
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ractor::{ActorCell, ActorId};
@@ -37,10 +40,12 @@ use super::links;
 use super::listing::Listing;
 use super::load::Queued;
 use super::messages::{ToMembers, ToPart};
-use super::part::PartHandle;
+use super::mover::Mover;
+use super::part::{ActorCounts, PartHandle};
 use super::residents::Resident;
 use super::servers::Servers;
 use super::shared::Shared;
+use super::sizes::Sizes;
 
 /// How many rounds a part runs before other tasks get their turn.
 const ROUNDS_MAX: usize = 4;
@@ -63,6 +68,8 @@ pub(super) struct Driver {
     cutting: Option<Box<Job>>,
     /// The servers that the part wants to put to rest in this tick.
     stateless: Vec<(Key, Epoch)>,
+    mover: Mover,
+    sizes: Sizes,
     round: Round,
 }
 
@@ -97,6 +104,8 @@ impl Driver {
             listing: None,
             cutting: None,
             stateless: Vec::new(),
+            mover: Mover::default(),
+            sizes: Sizes::default(),
             round: Round::default(),
             shared,
             handle,
@@ -165,6 +174,7 @@ impl Driver {
         drop(rest);
         self.round.items = items;
         if any {
+            self.settle_actors();
             self.flush();
         }
         if !self.quiet.is_empty() && self.is_quiet() {
@@ -221,6 +231,7 @@ impl Driver {
                 queued,
             } => {
                 self.round.seen.push(queued);
+                server.note_seen();
                 self.ran(&server, ran, Some((port, request)));
             }
             ToPart::AnsweredEarly { server, .. }
@@ -247,6 +258,7 @@ impl Driver {
                 queued,
             } => {
                 self.round.seen.push(queued);
+                server.note_seen();
                 let (key, gen_) = server.name();
                 self.step(Input::Casts {
                     key,
@@ -267,8 +279,12 @@ impl Driver {
             }
             ToPart::Rest(key) => {
                 if let Some(gen_) = self.part.engine().owns(&key) {
-                    self.rest(key, gen_);
+                    self.rest(&key, gen_);
                 }
+            }
+            ToPart::DropSurplus(port) => {
+                self.step(Input::DropSurplus);
+                let _ = port.send(());
             }
             ToPart::Ended(server) => self.ended(&server, true),
             ToPart::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
@@ -322,6 +338,13 @@ impl Driver {
         self.round.outcomes += ran.weight();
         let (key, gen_) = server.name();
         if !server.has_ended() {
+            if let Ran::Done {
+                data: Some(data), ..
+            } = &ran
+            {
+                self.servers.resize(server, data.len());
+                self.sizes.note(key.kind(), data);
+            }
             let direct = direct.map(|(port, request)| (self.ports.add(None, port), request));
             self.step(Input::Ran {
                 key,
@@ -363,33 +386,24 @@ impl Driver {
         for (token, key) in self.ports.tick(self.shared.config.call_timeout) {
             self.step(Input::Cancel { token, key });
         }
+        if let Some(limits) = self.shared.memory().limits() {
+            self.servers.set_bytes_max(limits.active);
+            self.handle.load.set_room(limits.waiting);
+            self.step(Input::Room(Box::new(limits.room)));
+        }
         let now_ms = clock::now_ms();
         self.step(Input::Tick { now_ms });
-        for idler in self.servers.tick() {
-            let key = &idler.key;
-            if let Some(gen_) = idler.gen_.or_else(|| self.part.engine().owns(key)) {
-                self.rest(key.clone(), gen_);
-            }
-            let rests = self.part.engine().owns(key).is_none()
-                && self.handle.residents.get(key.borrowed()).is_none();
-            self.servers.looked_at(idler, rests);
-        }
-        for (key, gen_) in take(&mut self.stateless) {
-            self.rest(key, gen_);
-        }
+        self.tick_actors();
+        let types = &self.shared.types;
+        self.sizes
+            .tick(self.part.engine(), |kind| types.contains_key(&kind));
         *lock(&self.handle.holdings) = self.part.engine().holdings();
-    }
-
-    /// Offers a server for rest, unless it has got a call since it was chosen.
-    fn rest(&mut self, key: Key, gen_: Epoch) {
-        let server = self.servers.get(&key, gen_);
-        // Last words copy the whole state, so the cheap questions come first.
-        if !self.part.keeps_awake(&key)
-            && !self.servers.is_busy(&key)
-            && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())
-        {
-            self.step(Input::Rest { key, gen_, words });
-        }
+        *lock(&self.handle.actors) = ActorCounts {
+            busy: self.servers.busy().collect(),
+            largest: self.sizes.largest().collect(),
+            moves: self.mover.moves,
+            scans: self.mover.scans,
+        };
     }
 
     fn kill(&mut self, key: &Key, port: oneshot::Sender<bool>) {
@@ -472,7 +486,11 @@ impl Driver {
                 ver,
                 data,
             } => self.servers.start(key, gen_, data, ver),
-            Effect::Run { key, gen_, request } => self.servers.queue(&key, gen_, request),
+            Effect::Run { key, gen_, request } => {
+                let engine = self.part.engine();
+                let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);
+                self.servers.queue(&key, gen_, request, lacks_copy);
+            }
             Effect::Stop { key, gen_ } => self.servers.give_up(&key, gen_),
             Effect::Readable { key, gen_, ver } => {
                 if let Some(server) = self.servers.get(&key, gen_) {
@@ -513,6 +531,10 @@ impl Driver {
     fn flush(&mut self) {
         let (handle, round) = (&self.handle, &mut self.round);
         handle.load.set_held(self.part.engine().held_bytes());
+        handle
+            .stored_bytes
+            .store(self.part.engine().stored_bytes(), Relaxed);
+        handle.active_bytes.store(self.servers.bytes(), Relaxed);
         round.seen.clear();
         handle.load.take_outcomes(take(&mut round.outcomes));
         self.ports

@@ -14,6 +14,10 @@ use super::residents::Resident;
 use super::server::{AwakeServer, Hosting};
 use super::server_slot::ServerSlot;
 
+/// What an active actor takes at least, and its ractor actor, as `benches/memory.rs` measures them.
+const SHARED_BYTES: usize = 700;
+const RACTOR_BYTES: usize = 10 * 1024;
+
 /// A server type.
 pub(crate) trait ServerType: Send + Sync {
     /// Its name.
@@ -22,6 +26,8 @@ pub(crate) trait ServerType: Send + Sync {
     fn restart(&self) -> Restart;
     /// Whether nodes may write its servers to their disks.
     fn is_on_disk(&self) -> bool;
+    /// What each of its active actors takes besides its state.
+    fn active_bytes(&self) -> usize;
 
     /// Starts a server.
     fn start(&self, start: Start) -> Arc<dyn Resident>;
@@ -69,6 +75,13 @@ impl<G: GenServer> ServerType for Hosted<G> {
 
     fn is_on_disk(&self) -> bool {
         G::ON_DISK
+    }
+
+    fn active_bytes(&self) -> usize {
+        match self.is_shared {
+            true => SHARED_BYTES,
+            false => SHARED_BYTES + RACTOR_BYTES,
+        }
     }
 
     fn start(&self, start: Start) -> Arc<dyn Resident> {

@@ -31,7 +31,7 @@ pub(super) struct Idle {
     step: Duration,
     now: Turn,
     /// The first bucket is that of the turn `reached`.
-    buckets: VecDeque<Vec<Key>>,
+    buckets: VecDeque<VecDeque<Key>>,
     reached: Turn,
     /// Keys in the buckets that have no server now.
     ended: HashSet<Key>,
@@ -88,9 +88,9 @@ impl Idle {
             .saturating_sub(self.reached)
             .min(2 * Turn::from(BUCKETS)) as usize;
         if self.buckets.len() <= at {
-            self.buckets.resize_with(at + 1, Vec::new);
+            self.buckets.resize_with(at + 1, VecDeque::new);
         }
-        self.buckets[at].push(key);
+        self.buckets[at].push_back(key);
     }
 
     /// Puts back a key whose server could not go to rest. It is due again after an eighth of the idle time. If it was looked at
@@ -133,7 +133,7 @@ impl Idle {
                 break;
             }
             let room = count - keys.len();
-            keys.extend(bucket.drain(bucket.len().saturating_sub(room)..));
+            keys.extend(bucket.drain(..room.min(bucket.len())));
         }
         keys
     }

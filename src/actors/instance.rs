@@ -2,8 +2,9 @@
 //! its clients share.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use crate::protocol::balance::{Caller, Callers, History};
 use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
 use crate::sync::lock;
@@ -23,6 +24,28 @@ pub(crate) struct Instance {
     backed_up: Mutex<Option<(ClusterId, Epoch, u64)>>,
     has_ended: AtomicBool,
     is_unfit: AtomicBool,
+    /// Whether the clients of this node may call the actor directly.
+    is_open: AtomicBool,
+    /// Whether a write may need room for a whole copy on a keeper.
+    lacks_copy: AtomicBool,
+    /// Whether the actor drops its decoded state after each call, since the active actors took too much memory when it started.
+    is_frugal: AtomicBool,
+    /// How many outcomes and casts of direct calls are in the inbox of the part.
+    unseen: AtomicU32,
+    /// The size of the serialized state.
+    bytes: AtomicU32,
+    /// The [`Callers`]. Only the task that has the actor writes them.
+    callers: AtomicU64,
+    /// Only the driver uses this.
+    pub(super) traffic: Mutex<Option<Traffic>>,
+}
+
+/// What the driver has noted of the calls of an actor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Traffic {
+    pub(super) history: History,
+    /// Whether the actor is counted among the busy ones.
+    pub(super) is_busy: bool,
 }
 
 impl Instance {
@@ -35,6 +58,13 @@ impl Instance {
             backed_up: Mutex::new(None),
             has_ended: AtomicBool::new(false),
             is_unfit: AtomicBool::new(false),
+            is_open: AtomicBool::new(true),
+            lacks_copy: AtomicBool::new(false),
+            is_frugal: AtomicBool::new(false),
+            unseen: AtomicU32::new(0),
+            bytes: AtomicU32::new(0),
+            callers: AtomicU64::new(0),
+            traffic: Mutex::new(None),
         }
     }
 
@@ -54,6 +84,66 @@ impl Instance {
     /// When the server was used last.
     pub(super) fn used(&self) -> Turn {
         self.used.load(Relaxed)
+    }
+
+    /// Counts a call of the handler. That of a timer has no caller.
+    pub(super) fn note_call(&self, caller: Option<Caller>) {
+        self.callers
+            .store(self.callers().after(caller).into(), Relaxed);
+    }
+
+    pub(super) fn callers(&self) -> Callers {
+        self.callers.load(Relaxed).into()
+    }
+
+    /// Opens the actor to direct calls, or closes it. Returns whether it was open. A client looks only after it has taken the actor, and
+    /// the driver asks whether the actor is busy only after it has closed it. The lock of the actor orders the two.
+    pub(super) fn set_open(&self, is_open: bool) -> bool {
+        self.is_open.swap(is_open, Relaxed)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open.load(Relaxed)
+    }
+
+    /// Counts an item that the actor puts into the inbox of its part.
+    pub(super) fn add_unseen(&self) {
+        self.unseen.fetch_add(1, Relaxed);
+    }
+
+    /// Notes that the driver has taken such an item.
+    pub(super) fn note_seen(&self) {
+        self.unseen.fetch_sub(1, Relaxed);
+    }
+
+    pub(super) fn has_unseen(&self) -> bool {
+        self.unseen.load(Relaxed) > 0
+    }
+
+    /// The size of the serialized state.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed) as usize
+    }
+
+    /// Only the driver sets it. A backup is far below 4 GiB.
+    pub(super) fn set_bytes(&self, bytes: usize) {
+        self.bytes.store(bytes as u32, Relaxed);
+    }
+
+    pub(super) fn lacks_copy(&self) -> bool {
+        self.lacks_copy.load(Relaxed)
+    }
+
+    pub(super) fn set_lacks_copy(&self, lacks_copy: bool) {
+        self.lacks_copy.store(lacks_copy, Relaxed);
+    }
+
+    pub(super) fn is_frugal(&self) -> bool {
+        self.is_frugal.load(Relaxed)
+    }
+
+    pub(super) fn set_frugal(&self, is_frugal: bool) {
+        self.is_frugal.store(is_frugal, Relaxed);
     }
 
     /// Notes that the server could not come up. Must be called before the server ends for this reason.

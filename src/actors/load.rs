@@ -18,6 +18,8 @@ const OUTCOMES_SHARE: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Load {
     bytes_max: usize,
+    /// How many bytes the memory of the node has room for, at most `bytes_max`.
+    room: AtomicUsize,
     clients_max: usize,
     /// Clients that wait for an answer.
     clients: AtomicUsize,
@@ -46,6 +48,7 @@ impl Load {
     pub(crate) fn new(bytes_max: usize, clients_max: usize) -> Self {
         Self {
             bytes_max,
+            room: AtomicUsize::new(bytes_max),
             clients_max,
             clients: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
@@ -74,7 +77,18 @@ impl Load {
     /// limit, but only by one call for each thread. Outcomes do not count here: [`has_room`](Self::has_room) limits them.
     pub(crate) fn admits(&self, bytes: usize) -> bool {
         let waiting = self.queued.load(Relaxed) + self.held.load(Relaxed);
-        waiting.saturating_add(bytes) <= self.bytes_max && self.clients() < self.clients_max
+        // One call may always wait, so that a full node serves large calls one by one.
+        let room = if waiting == 0 {
+            self.bytes_max
+        } else {
+            self.room.load(Relaxed)
+        };
+        waiting.saturating_add(bytes) <= room && self.clients() < self.clients_max
+    }
+
+    /// Notes how many bytes the memory of the node has room for.
+    pub(crate) fn set_room(&self, bytes: usize) {
+        self.room.store(bytes.min(self.bytes_max), Relaxed);
     }
 
     /// Whether the bytes or the clients that wait are beyond half of their limit.
@@ -107,7 +121,7 @@ impl Load {
 
     /// Whether servers may handle more calls.
     pub(crate) fn has_room(&self) -> bool {
-        self.outcomes.load(Relaxed) < self.bytes_max / OUTCOMES_SHARE
+        self.outcomes.load(Relaxed) < self.room.load(Relaxed) / OUTCOMES_SHARE
     }
 
     /// Waits until servers may handle more calls.

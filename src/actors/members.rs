@@ -148,6 +148,9 @@ impl MembersActor {
         match item {
             ToMembers::Tick => {
                 self.look_around(s);
+                if self.shared.memory().is_refused_anywhere() {
+                    self.step(s, Input::OutOfMemory(s.epoch));
+                }
                 self.step(s, Input::Tick);
                 let status = self.status(s);
                 if self.refuses(s, status) {
@@ -184,8 +187,13 @@ impl MembersActor {
                     );
                     self.shared.refused(&from, &reason);
                 }
-                Ok(msg) => {
-                    match &msg {
+                Ok(mut msg) => {
+                    match &mut msg {
+                        Msg::Ping { load, .. } => {
+                            load.take()
+                                .into_iter()
+                                .for_each(|it| self.shared.hear_load(&from, *it));
+                        }
                         Msg::Farewell { handed_over, .. } => {
                             let end = if *handed_over {
                                 End::Left
@@ -197,7 +205,7 @@ impl MembersActor {
                         Msg::Agree {
                             dead, handed_over, ..
                         } => {
-                            for who in dead {
+                            for who in &*dead {
                                 let left = handed_over.contains(who);
                                 ended(s, who, if left { End::Left } else { End::Died });
                             }
@@ -220,7 +228,7 @@ impl MembersActor {
             } => self.progress(s, part, epoch, complete),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
             ToMembers::Disk(item) => {
-                if let Some(input) = s.desk.take(item) {
+                if let Some(input) = s.desk.take(&self.shared, item) {
                     self.step(s, Input::Disk(input));
                 }
             }
@@ -318,7 +326,12 @@ impl MembersActor {
         }
         for effect in effects.drain(..) {
             match effect {
-                Effect::Send { to, msg } => self.shared.tell(&to, &msg),
+                Effect::Send { to, mut msg } => {
+                    if let Msg::Ping { load, .. } = &mut msg {
+                        *load = Some(Box::new(self.shared.load()));
+                    }
+                    self.shared.tell(&to, &msg);
+                }
                 Effect::Install(view) => self.install(s, view),
                 Effect::Disk(effect) => {
                     if effect == disks::Effect::End(disks::Ending::Together) {
@@ -358,6 +371,7 @@ impl MembersActor {
                     self.shared.set_me(me.id.clone());
                     s.desk.end_life();
                     let view = s.machine.view();
+                    self.shared.note_members(view);
                     self.shared.for_all_parts(|| ToPart::Dissolve {
                         me: me.id.clone(),
                         view: view.clone(),
@@ -507,6 +521,7 @@ impl MembersActor {
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
         (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
         self.shared.bequeath(&view);
+        self.shared.note_members(&view);
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == End::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));

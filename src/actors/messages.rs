@@ -121,6 +121,8 @@ pub(crate) enum ToPart {
         key: Key,
         port: oneshot::Sender<bool>,
     },
+    /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The part answers when it has taken the step.
+    DropSurplus(oneshot::Sender<()>),
     /// This life of the node is over: the part forgets everything, and goes on as another node.
     Dissolve { me: NodeId, view: View },
 }
@@ -182,6 +184,8 @@ pub(crate) enum ToDisks {
     Input(disks::Input),
     /// The folder was read. None if that has failed.
     Loaded(Option<Box<Loaded>>),
+    /// The records do not fit into the memory, for this reason. The node must stop.
+    TooLarge(String),
     /// A client has an answer to a call that was made in the epoch `since`, and waits until it is on all disks.
     Sure {
         since: Epoch,

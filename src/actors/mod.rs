@@ -21,9 +21,13 @@
 //!
 //! A node with a disk also has the thread of [`writer`]. The [`desk`] of the membership orders its cuts, and each part copies its
 //! changes into them between its rounds: see [`cutting`].
+//!
+//! Ten times a second, [`capacity`] adds up the load of the parts. From it, [`memory`] decides what may grow and [`rebalancer`] what may
+//! move.
 
 mod batch;
 pub(crate) mod calls;
+mod capacity;
 mod casts;
 mod changes;
 pub(crate) mod circles;
@@ -44,16 +48,20 @@ mod links;
 pub(crate) mod listing;
 pub(crate) mod load;
 pub(crate) mod members;
+pub(crate) mod memory;
 pub(crate) mod messages;
+mod mover;
 pub(crate) mod part;
 pub(crate) mod places;
 pub(crate) mod pulse;
+pub(crate) mod rebalancer;
 mod residents;
 pub(crate) mod runner;
 pub(crate) mod server;
 mod server_slot;
 mod servers;
 pub(crate) mod shared;
+mod sizes;
 pub(crate) mod solo;
 pub(crate) mod sure;
 pub(crate) mod tally;

@@ -8,7 +8,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
@@ -28,6 +28,7 @@ use super::idle::Turn;
 use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
+use super::memory::Memory;
 use super::messages::ToPart;
 use super::residents::Residents;
 
@@ -50,6 +51,19 @@ pub(crate) struct ThisNode {
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
     pub(crate) throttles: Throttles,
+    pub(crate) memory: Memory,
+}
+
+/// What a part counts of its actors.
+#[derive(Default)]
+pub(crate) struct ActorCounts {
+    /// How many of each type are busy.
+    pub(super) busy: Vec<(Kind, u64)>,
+    /// The largest state of each type, in bytes.
+    pub(super) largest: Vec<(Kind, usize)>,
+    /// See [`Mover`](super::mover::Mover).
+    pub(super) moves: u64,
+    pub(super) scans: u64,
 }
 
 /// What clients can cause as often as they like, and the log has at most once a second.
@@ -61,7 +75,7 @@ pub(crate) struct Throttles {
     pub(super) files: Throttle,
     /// Calls that failed, and that nobody waits for.
     pub(super) casts: Throttle,
-    /// Servers that have no place here.
+    /// Actors and writes for which there is no room.
     pub(super) refused: Throttle,
 }
 
@@ -78,6 +92,10 @@ pub(crate) struct PartHandle {
     pub(crate) turn: AtomicU64,
     /// What the part has, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
+    pub(super) actors: Mutex<ActorCounts>,
+    /// What its slots and its active actors take, as of the last round. They must not lag behind the resident size.
+    pub(super) stored_bytes: AtomicUsize,
+    pub(super) active_bytes: AtomicUsize,
     /// The runtime in which handlers that wait go on.
     pub(super) runtime: Handle,
 }
@@ -99,6 +117,9 @@ impl PartHandle {
             lease,
             turn: AtomicU64::new(0),
             holdings: Mutex::default(),
+            actors: Mutex::default(),
+            stored_bytes: AtomicUsize::new(0),
+            active_bytes: AtomicUsize::new(0),
             runtime: Handle::current(),
         }
     }
@@ -122,6 +143,8 @@ impl PartHandle {
         let may_run = self.load.has_room() && !contain::is_inside();
         // The part itself notes who waits for changes.
         let may_run = may_run && requests::watcher(&request).is_none();
+        // Only the part knows whether a keeper lacks its copy.
+        let may_run = may_run && !self.this_node.memory.is_degraded();
         // A client can cast from a thread without a runtime. A handler needs one. Every task has one, which is faster to see.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());
         let server = may_run.then(|| self.residents.get_open(key)).flatten();

@@ -9,6 +9,7 @@ use crate::log::blocked;
 use crate::net::Net;
 
 use super::calls::TICK;
+use super::capacity::Capacity;
 use super::messages::ToMembers;
 use super::runner::Runner;
 use super::shared::Shared;
@@ -18,12 +19,13 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
     let (begin, mut pace) = (Instant::now(), shared.pace.subscribe());
     let mut vigil = shared.net().map(Net::vigil);
     let (mut parts_at, mut members_at) = (Duration::ZERO, Duration::MAX);
-    let mut rested = false;
+    let (mut rested, mut capacity) = (false, Capacity::default());
     while runners.iter().any(|it| !it.part().inbox.is_closed()) {
         let now = begin.elapsed();
         if now >= parts_at {
             let has_missed = rested && now >= parts_at + TICK;
             parts_at = next(now, TICK);
+            capacity.tick(&shared);
             for runner in &runners {
                 runner.tick();
                 // A client that came meanwhile has not waited for two ticks.

@@ -1,5 +1,6 @@
 //! The servers that live in one part of the key space, whatever their server types are.
 
+use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use hashbrown::HashTable;
@@ -79,6 +80,18 @@ impl Residents {
     /// How many live here.
     pub(super) fn len(&self) -> usize {
         self.read().servers.len()
+    }
+
+    /// How many places the table has.
+    pub(super) fn places(&self) -> usize {
+        self.read().servers.num_buckets()
+    }
+
+    /// Passes the servers in these places to `visit`.
+    pub(super) fn visit(&self, places: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
+        let table = self.read();
+        let entries = places.filter_map(|place| table.servers.get_bucket(place));
+        entries.for_each(|entry| visit(entry.server.instance()));
     }
 
     /// Adds a server that has started.

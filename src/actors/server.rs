@@ -4,6 +4,7 @@
 //! A panic ends the server: the report is an outcome like a reply, the state is gone, and the supervisor starts the server
 //! again from the last backup. [`server_slot`](super::server_slot) runs the servers.
 
+mod admission;
 mod import;
 
 use std::pin::pin;
@@ -20,12 +21,15 @@ use crate::encoding;
 use crate::error::Crash;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, Moment};
 use crate::log::{blocked, one_line, warn};
+use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::memory::NoRoom;
 use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry, TimerChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 
+use self::admission::Admission;
 use super::condemned;
 use super::contain::{contained, discard};
 use super::instance::Instance;
@@ -221,8 +225,9 @@ impl<G: GenServer> AwakeServer<G> {
         let name = instance.key.name();
         if let Content::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
-            let backup = backup
+            let mut backup = backup
                 .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
+            backup.share(data);
             self.content = Content::Live(Live {
                 backup,
                 calls: None,
@@ -236,8 +241,17 @@ impl<G: GenServer> AwakeServer<G> {
             return (of_retry(retry), Vec::new());
         }
         let now_ms = || this_node.calls.now_ms();
+        let admission = Admission {
+            instance,
+            this_node,
+            request,
+        };
+        if let Err(why) = admission.before(&live.backup) {
+            return (live.refuse(&admission, why), Vec::new());
+        }
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
+                instance.note_call(Some(Caller::of(request.id)));
                 let call = Call {
                     encoded: call,
                     waiting,
@@ -253,6 +267,7 @@ impl<G: GenServer> AwakeServer<G> {
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
                 Some(timer) => {
+                    instance.note_call(None);
                     let call = Call {
                         encoded: &timer.call.clone(),
                         waiting: Waiting::new(),
@@ -271,6 +286,16 @@ impl<G: GenServer> AwakeServer<G> {
                 None => call::of_another_release(),
             }),
         };
+        let admitted = match &done {
+            Ok(done) => admission.after(&live.backup, &done.change, &done.timers),
+            Err(_) => admission.after(&live.backup, &Change::None, &[]),
+        };
+        if let Err(why) = admitted {
+            return (live.refuse(&admission, why), Vec::new());
+        }
+        if instance.is_frugal() {
+            discard(live.state.take());
+        }
         let written = done.and_then(|done| {
             let data = live
                 .backup
@@ -395,6 +420,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
         };
         let data = self.backup.fail(request, &reply, failure, now_ms);
         (reply, data)
+    }
+
+    /// Refuses a request for lack of memory, and undoes what its handler has changed.
+    #[cold]
+    fn refuse(&mut self, admission: &Admission<'_>, why: NoRoom) -> Ran {
+        discard(self.state.take());
+        let reply = call::failed(&admission.refuse(why));
+        let now_ms = || admission.this_node.calls.now_ms();
+        let data = self
+            .backup
+            .fail(admission.request, &reply, Failure::NoRoom, now_ms);
+        Ran::Done { reply, data }
     }
 
     /// Runs the handler of the server type.

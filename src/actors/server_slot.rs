@@ -161,6 +161,7 @@ impl<G: GenServer> ServerSlot<G> {
         let queued = (!casts.is_empty()).then(|| self.part.load.queue(REQUEST_BYTES));
         let reported = report();
         if let Some(queued) = queued {
+            self.instance.add_unseen();
             let server = Arc::clone(&self.instance);
             self.part.inbox.push(ToPart::Casts {
                 server,
@@ -174,6 +175,7 @@ impl<G: GenServer> ServerSlot<G> {
 
     fn tell_served(&self, caller: Caller, ran: Ran) {
         self.part.load.add_outcome(ran.weight());
+        self.instance.add_unseen();
         self.part.inbox.put(ToPart::Served {
             server: Arc::clone(&self.instance),
             port: Port::Call(caller.port, caller.client),
@@ -299,6 +301,12 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         let Some(server) = self.turns.take_idle() else {
             return Err((request, queued));
         };
+        if !self.instance.is_open() {
+            if self.turns.release(server) {
+                self.run_later();
+            }
+            return Err((request, queued));
+        }
         let (server, served) = match self.begin(server, request.clone()) {
             Ok(served) => served,
             Err(running) => {

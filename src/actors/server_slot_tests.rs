@@ -202,6 +202,7 @@ impl Bench {
         let is_fixed = Arc::default();
         let load = Load::new(1 << 20, clients_max);
         let this_node = ThisNode {
+            memory: Default::default(),
             crashes: None,
             release: String::new(),
             open_calls: Default::default(),

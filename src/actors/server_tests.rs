@@ -73,6 +73,7 @@ impl Calls for Silence {
 
 fn this_node(calls: Arc<Silence>) -> ThisNode {
     ThisNode {
+        memory: Default::default(),
         name: NodeName::new("a@h"),
         calls,
         crashes: None,

@@ -1,6 +1,8 @@
-//! The servers of a part that run here. Starts and ends them, decides about restarts, and finds those that may go to rest.
+//! The servers of a part that run here. Starts and ends them, decides about restarts, counts what they take, and finds those that may
+//! go to rest.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -8,20 +10,25 @@ use std::time::Instant;
 use ractor::{ActorCell, ActorId};
 
 use crate::protocol::PARTS;
+use crate::protocol::balance::{Affinity, History};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::types::{Epoch, Key, Kind};
 use crate::supervisor::{Exit, FailedStarts, Verdict};
+use crate::sync::lock;
 
 use super::hosted::Start;
 use super::idle::Idle;
-use super::instance::Instance;
+use super::instance::{Instance, Traffic};
 use super::part::PartHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
 /// If more servers than this have failed starts, a tick forgets those that have recovered since.
 const FAILED_STARTS_MAX: usize = 4_096;
+
+/// From so many bytes on, a decoded state is worth dropping after each call while memory is short.
+const FRUGAL_FROM: usize = 64 * 1024;
 
 /// The servers of one part.
 pub(super) struct Servers {
@@ -37,6 +44,12 @@ pub(super) struct Servers {
     runnable: Vec<Arc<dyn Resident>>,
     /// Whether this node leaves, and its servers have nothing to do any more: see [`retire`](Self::retire).
     are_retired: bool,
+    /// What the servers take besides their slots in the part, and what they may take.
+    bytes: usize,
+    bytes_max: usize,
+    /// How many servers of each type are busy.
+    busy: BTreeMap<Kind, u64>,
+    ticks: u32,
 }
 
 /// A server that may go to rest.
@@ -59,6 +72,10 @@ impl Servers {
             failed_starts: HashMap::new(),
             runnable: Vec::new(),
             are_retired: false,
+            bytes: 0,
+            bytes_max: usize::MAX,
+            busy: BTreeMap::new(),
+            ticks: 0,
         }
     }
 
@@ -66,12 +83,6 @@ impl Servers {
     pub(super) fn get(&self, key: &Key, gen_: Epoch) -> Option<Arc<dyn Resident>> {
         let server = self.part.residents.get(key.borrowed());
         server.filter(|server| server.instance().gen_ == gen_)
-    }
-
-    /// Whether the server lives here, and has something to do.
-    pub(super) fn is_busy(&self, key: &Key) -> bool {
-        let server = self.part.residents.get(key.borrowed());
-        server.is_some_and(|server| server.is_busy())
     }
 
     /// Starts a server from `data`, its backup with the version `ver`.
@@ -82,8 +93,15 @@ impl Servers {
         self.idle.started(&key);
         let hosted = self.shared.types.get(&key.kind());
         let hosted = hosted.expect("a part owns only what its node hosts");
+        *self.busy.entry(key.kind()).or_default() += 1;
+        self.bytes += hosted.active_bytes() + data.len();
+        let instance = Instance::new(key, gen_, self.idle.now());
+        instance.set_bytes(data.len());
+        instance.set_frugal(self.take_too_much() && data.len() >= FRUGAL_FROM);
+        let (history, is_busy) = (History::new(self.ticks), true);
+        *lock(&instance.traffic) = Some(Traffic { history, is_busy });
         let server = hosted.start(Start {
-            instance: Arc::new(Instance::new(key, gen_, self.idle.now())),
+            instance: Arc::new(instance),
             part: Arc::clone(&self.part),
             data,
             ver,
@@ -96,9 +114,10 @@ impl Servers {
     }
 
     /// Puts a call into the queue of a server. A task runs the queue when the part's round is over.
-    pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request) {
+    pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request, lacks_copy: bool) {
         let server = self.get(key, gen_);
         let server = server.expect("a part gives calls only to servers that it has");
+        server.instance().set_lacks_copy(lacks_copy);
         if server.queue(request) {
             self.runnable.push(server);
         }
@@ -131,6 +150,11 @@ impl Servers {
         if let Some(server) = self.part.residents.remove(instance) {
             // Even if its ractor actor has ended, a handler may still wait.
             server.stop();
+            let kind = instance.key.kind();
+            let hosted = self.shared.types.get(&kind);
+            self.bytes -= hosted.map_or(0, |it| it.active_bytes()) + instance.bytes();
+            let was_busy = lock(&instance.traffic).is_some_and(|it| it.is_busy);
+            *self.busy.entry(kind).or_default() -= u64::from(was_busy);
         }
         self.idle.ended(&instance.key);
     }
@@ -139,7 +163,74 @@ impl Servers {
     pub(super) fn clear(&mut self) {
         self.part.residents.clear();
         self.idle.clear();
-        self.are_retired = false;
+        self.busy.clear();
+        (self.are_retired, self.bytes) = (false, 0);
+    }
+
+    /// What the servers take besides their slots in the part.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn set_bytes_max(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+    }
+
+    /// Whether the servers take more memory than they may.
+    pub(super) fn take_too_much(&self) -> bool {
+        self.bytes > self.bytes_max && !self.are_retired
+    }
+
+    /// Notes the size of the next version of a server that lives here.
+    pub(super) fn resize(&mut self, instance: &Instance, bytes: usize) {
+        if bytes != instance.bytes() {
+            self.bytes = self.bytes + bytes - instance.bytes();
+            instance.set_bytes(bytes);
+        }
+    }
+
+    /// How many servers of each type are busy.
+    pub(super) fn busy(&self) -> impl Iterator<Item = (Kind, u64)> {
+        self.busy.iter().map(|(kind, count)| (*kind, *count))
+    }
+
+    /// How many places the table of servers has.
+    pub(super) fn places(&self) -> usize {
+        self.part.residents.places()
+    }
+
+    /// Notes the calls that the servers in these places have had. With an `urgency`, also tells `found` where each should live.
+    pub(super) fn look_at(
+        &mut self,
+        places: Range<usize>,
+        urgency: Option<bool>,
+        mut found: impl FnMut(&Arc<Instance>, Affinity),
+    ) {
+        let (tick, has_room) = (self.ticks, !self.take_too_much());
+        self.part.residents.visit(places, |instance| {
+            if has_room && instance.is_frugal() {
+                instance.set_frugal(false);
+            }
+            let Some(Traffic { history, is_busy }) = &mut *lock(&instance.traffic) else {
+                return;
+            };
+            history.look(instance.callers(), tick);
+            if *is_busy != history.is_busy(tick) {
+                *is_busy = !*is_busy;
+                let count = self.busy.entry(instance.key.kind()).or_default();
+                *count = if *is_busy { *count + 1 } else { *count - 1 };
+            }
+            if let Some(is_urgent) = urgency {
+                found(instance, history.affinity(tick, is_urgent));
+            }
+        });
+    }
+
+    /// Takes so many of the servers that were started first, as far as they are idle. The caller passes each one on to
+    /// [`looked_at`](Self::looked_at).
+    pub(super) fn oldest(&mut self, count: usize) -> Vec<Idler> {
+        let keys = self.idle.first(count).into_iter();
+        keys.filter_map(|key| self.idler(key, true)).collect()
     }
 
     /// Handles the end of a ractor actor. Returns the server that the actor belonged to, if any.
@@ -179,6 +270,7 @@ impl Servers {
     /// those whose idle time ends next. The caller passes each one on to [`looked_at`](Self::looked_at).
     pub(super) fn tick(&mut self) -> Vec<Idler> {
         let now = Instant::now();
+        self.ticks = self.ticks.wrapping_add(1);
         if self.failed_starts.len() > FAILED_STARTS_MAX {
             let types = &self.shared.types;
             self.failed_starts.retain(|key, starts| {
@@ -190,14 +282,9 @@ impl Servers {
         self.part.turn.store(self.idle.now(), Relaxed);
         let awake_max = self.shared.config.awake_max / PARTS;
         let too_many = self.part.residents.len().saturating_sub(awake_max);
-        let early = self.idle.first(too_many);
-        let due = due.into_iter().map(|key| (key, false));
-        let early = early.into_iter().map(|key| (key, true));
-        let looked_at: Vec<(Key, bool)> = due.chain(early).collect();
-        looked_at
-            .into_iter()
-            .filter_map(|(key, early)| self.idler(key, early))
-            .collect()
+        let early = self.oldest(too_many);
+        let due = due.into_iter().filter_map(|key| self.idler(key, false));
+        due.chain(early).collect()
     }
 
     fn idler(&mut self, key: Key, early: bool) -> Option<Idler> {

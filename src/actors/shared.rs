@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
@@ -21,6 +21,8 @@ use crate::protocol::engine::CENSUSES_MAX;
 use crate::protocol::members::Msg;
 use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
+use crate::sync::lock;
+use crate::vitals::LargestState;
 use crate::wire::{self, DecodeError};
 
 use super::changes::Changes;
@@ -29,8 +31,10 @@ use super::hosted::ServerType;
 use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
+use super::memory::Memory;
 use super::messages::{ToMembers, ToPart};
 use super::part::{PartHandle, ThisNode, Throttles};
+use super::rebalancer::Rebalancer;
 use super::tally::Tally;
 use super::writer::Writer;
 
@@ -68,6 +72,7 @@ pub(crate) struct Shared {
     /// How the rules of the disks want this node to end.
     pub(crate) ending: watch::Sender<Option<Ending>>,
     pub(crate) tally: Tally,
+    pub(crate) rebalancer: Mutex<Rebalancer>,
     /// Whether the node has been told to leave. It may still answer: see [`NodeBuilder::drain`](crate::NodeBuilder::drain).
     pub(crate) drains: AtomicBool,
     writer: OnceLock<Writer>,
@@ -99,6 +104,7 @@ impl Shared {
             release: config.release.clone(),
             open_calls: OpenCalls::default(),
             throttles: Throttles::default(),
+            memory: Memory::default(),
         });
         Self {
             calls,
@@ -112,6 +118,7 @@ impl Shared {
                     Arc::new(PartHandle::new(index, this_node, load, lease))
                 })
                 .collect(),
+            rebalancer: Mutex::new(Rebalancer::new(None, &config.release)),
             config,
             members: Arc::new(Inbox::new()),
             pace: watch::Sender::new(None),
@@ -133,6 +140,32 @@ impl Shared {
             me: RwLock::new(me),
             lease,
         }
+    }
+
+    /// The memory of the node.
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.parts[0].this_node.memory
+    }
+
+    /// The largest state of each actor type that this node hosts, sorted by type.
+    pub(crate) fn largest_states(&self) -> Vec<LargestState> {
+        let of_kind = |(kind, hosted): (&Kind, &Arc<dyn ServerType>)| {
+            let of_part = |part: &Arc<PartHandle>| {
+                let actors = lock(&part.actors);
+                actors
+                    .largest
+                    .iter()
+                    .find(|it| it.0 == *kind)
+                    .map(|it| it.1)
+            };
+            LargestState {
+                server_type: hosted.name().to_owned(),
+                bytes: self.parts.iter().filter_map(of_part).max().unwrap_or(0) as u64,
+            }
+        };
+        let mut states: Vec<LargestState> = self.types.iter().map(of_kind).collect();
+        states.sort_by(|a, b| a.server_type.cmp(&b.server_type));
+        states
     }
 
     /// Connects the node to its network.

@@ -92,7 +92,7 @@ impl Actor for SoloActor {
         for item in items {
             match item {
                 ToMembers::Disk(item) => {
-                    let input = s.desk.take(item);
+                    let input = s.desk.take(&self.shared, item);
                     input.into_iter().for_each(|it| s.disks.handle(now, it));
                 }
                 ToMembers::Progress {

@@ -70,6 +70,7 @@ pub(crate) struct Writer {
     refusal: Arc<Refusal>,
     /// The `NAME.disk` of the store.
     disk: PathBuf,
+    bytes_max: u64,
 }
 
 /// What the thread shows to others.
@@ -99,6 +100,7 @@ impl Writer {
             ..Gauges::default()
         });
         let (refusal, disk) = (store.refusal(), store.place().dir().to_owned());
+        let bytes_max = store.limit().0;
         let thread = Thread {
             node,
             logged: store.damage().to_vec(),
@@ -122,6 +124,7 @@ impl Writer {
             gauges,
             refusal,
             disk,
+            bytes_max,
         })
     }
 
@@ -148,6 +151,11 @@ impl Writer {
     /// How many bytes the records take.
     pub(crate) fn bytes(&self) -> u64 {
         self.gauges.bytes.load(Relaxed)
+    }
+
+    /// How many bytes the records may take.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.bytes_max
     }
 
     /// Why the disk takes nothing, if it has said so.
@@ -217,7 +225,7 @@ impl Thread {
                         .for_each(|cut| cut.note.clone_from(&note));
                     continue;
                 }
-                Order::Read => ToDisks::Loaded(self.load()),
+                Order::Read => self.load(),
                 Order::Cut(cut) => {
                     let written = self.cut(&cut);
                     self.last_cut = Some(cut);

@@ -251,6 +251,11 @@ impl Store {
         self.files.lens.values().sum()
     }
 
+    /// How many bytes the records may take.
+    pub(crate) fn limit(&self) -> Limit {
+        self.limit
+    }
+
     pub(crate) fn place(&self) -> &Place {
         &self.place
     }

@@ -3,6 +3,8 @@
 //! Each alarm has a cause that can be seen at any moment. Some causes are usual for a moment, as when a node joins. Their alarms begin only
 //! when the cause has lasted.
 
+mod limits;
+
 use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -80,10 +82,16 @@ fn delay(kind: AlarmKind) -> Duration {
         AlarmKind::NoMajority
         | AlarmKind::CopyMissing
         | AlarmKind::DiskBehind
-        | AlarmKind::TooMuchWaits => USUAL_MAX,
+        | AlarmKind::TooMuchWaits
+        | AlarmKind::DiskNearLimit => USUAL_MAX,
         AlarmKind::PossibleLoss
         | AlarmKind::DiskFull
         | AlarmKind::OptionsDiffer
+        | AlarmKind::MemoryHigh
+        | AlarmKind::MemoryFull
+        | AlarmKind::NoFailoverRoom
+        | AlarmKind::ActorsNearLimit
+        | AlarmKind::StateNearLimit
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -100,7 +108,17 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             Status::Serving | Status::Syncing | Status::Refusing | Status::Leaving => None,
         },
         AlarmKind::PossibleLoss => possible_loss(view),
-        AlarmKind::CopyMissing => copy_missing(view, shared.tally.backups.load(Relaxed)),
+        AlarmKind::CopyMissing => {
+            let is_syncing = view.status == Status::Syncing;
+            let no_room = is_syncing.then(|| limits::no_room_for_copies(shared));
+            no_room.flatten().or_else(|| copy_missing(view, shared.tally.backups.load(Relaxed)))
+        }
+        AlarmKind::MemoryHigh => limits::memory_high(shared),
+        AlarmKind::MemoryFull => limits::memory_full(shared),
+        AlarmKind::NoFailoverRoom => limits::no_failover_room(shared),
+        AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
+        AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
+        AlarmKind::StateNearLimit => limits::state_near_limit(shared),
         AlarmKind::DiskFull => shared.writer()?.trouble().map(|trouble| {
             format!("the disk of this node takes nothing: {trouble}; a power cut would cost all changes since then")
         }),

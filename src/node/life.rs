@@ -31,7 +31,7 @@ use crate::actors::inbox::Wake;
 use crate::actors::messages::{ToMembers, ToPart};
 use crate::actors::shared::Shared;
 use crate::door::Door;
-use crate::error::Stopped;
+use crate::error::{Stopped, TOO_LITTLE_MEMORY};
 use crate::log::blocked::Watch;
 use crate::log::{error, warn};
 use crate::net::registry::Claim;
@@ -207,7 +207,10 @@ async fn run(
         () = root_ended => "its root actor ended".to_owned(),
         left = left => return left,
     };
-    error!(node = %shared.name, "this node stops, its inside failed: {reason}");
+    match reason.starts_with(TOO_LITTLE_MEMORY) {
+        true => error!(node = %shared.name, "this node stops: {reason}"),
+        false => error!(node = %shared.name, "this node stops, its inside failed: {reason}"),
+    }
     (Stopped::Failed(reason), false, Instant::now())
 }
 

@@ -1,14 +1,24 @@
-//! A platform decides where a node is reached, in which zone it runs, whether it has a disk, and how many nodes begin its cluster.
+//! A platform decides where a node is reached, in which zone it runs, whether it has a disk, how much memory it has, and
+//! how many nodes begin its cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::folder::Disk;
+use crate::actors::memory::Budget;
+use crate::actors::rebalancer::Rebalancer;
+use crate::actors::shared::Shared;
+use crate::config::memory::{self, BUDGET_MIN, Mib};
+use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::net::names;
 use crate::protocol::types::NodeName;
+use crate::sync::lock;
 
-/// What the builder was told. [`Config`](crate::config::Config) has no room for it, since programs may list all of its fields.
+/// Longer than the pause between two nodes of a usual rolling restart.
+const REBALANCE_AFTER: Duration = Duration::from_secs(30);
+
+/// What the builder was told. [`Config`] has no room for it, since programs may list all of its fields.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Platform {
     /// Where the other nodes reach this one: `HOST` or `HOST:PORT`.
@@ -24,6 +34,18 @@ pub(super) struct Platform {
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a folder if the others have everything.
     pub(super) patience: Option<Duration>,
+    /// Without bytes, the system decides.
+    pub(super) budget: Budget,
+    /// None: after [`REBALANCE_AFTER`].
+    pub(super) rebalancing: Option<Rebalancing>,
+}
+
+/// When actors move.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Rebalancing {
+    /// When the members have been the same for this long.
+    After(Duration),
+    OnRequest,
 }
 
 impl Platform {
@@ -43,9 +65,37 @@ impl Platform {
             _ if self.begin_with > 0 && !has_list => {
                 "a cluster that begins by number needs a list of names where its nodes are found (Config::connect, --connect)".to_owned()
             }
+            _ if self.budget.bytes.is_some_and(|it| it < BUDGET_MIN) => {
+                format!("a node needs at least {} of memory; give more (NodeBuilder::memory_max, --memory-max)", Mib(BUDGET_MIN))
+            }
             _ => return Ok(()),
         };
         Err(StartError::Other(wrong))
+    }
+
+    /// Lets the calls that wait take at most an eighth of a budget that was set.
+    pub(super) fn limit_waiting(&self, config: &mut Config) {
+        let eighth = self
+            .budget
+            .bytes
+            .and_then(|it| usize::try_from(it / 8).ok());
+        let max = eighth.unwrap_or(usize::MAX).max(WAITING_BYTES_MIN);
+        config.waiting_bytes_max = config.waiting_bytes_max.min(max);
+    }
+
+    /// Gives a new node its budget and its rebalancer.
+    pub(super) fn equip(&self, shared: &Shared) {
+        let bytes = self.budget.bytes.or_else(memory::budget);
+        shared.memory().set_budget(Budget {
+            bytes,
+            ..self.budget
+        });
+        let after = match self.rebalancing {
+            None => Some(REBALANCE_AFTER),
+            Some(Rebalancing::After(time)) => Some(time),
+            Some(Rebalancing::OnRequest) => None,
+        };
+        *lock(&shared.rebalancer) = Rebalancer::new(after, &shared.config.release);
     }
 
     /// The address that the other nodes dial: the one that the platform tells; else `addr`, where this node listens, or the host of its name

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::actors::writer::Writer;
 use crate::call::meter::Meters;
 use crate::clock;
 use crate::door::protocol::written;
@@ -27,6 +28,9 @@ impl Node {
         let (view, holdings) = (self.view(), self.holdings());
         let disk = self.own_disk();
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
+        let (memory, activity) = (shared.memory(), lock(&shared.rebalancer).own().clone());
+        let ledger = memory.ledger();
+        let usage = ledger.own();
         Vitals {
             is_ready: self.is_ready(),
             epoch: view.epoch.0,
@@ -46,6 +50,19 @@ impl Node {
             disk_bytes,
             calls: tally.meters.get().map(Meters::counts).unwrap_or_default(),
             alarms: self.alarms(),
+            memory_used: usage.used,
+            memory_max: memory.budget(),
+            memory_resident: memory.resident(),
+            memory_stored: usage.stored,
+            memory_active: usage.active,
+            memory_after_failover: ledger.after_failover(&usage),
+            writes_refused: memory.refused(),
+            actors_max: shared.config.actors_max as u64,
+            disk_max: shared.writer().map(Writer::bytes_max),
+            state_max: encoding::VALUE_BYTES_MAX as u64,
+            largest_states: shared.largest_states(),
+            busy: activity.busy.iter().map(|(_, count)| count).sum(),
+            moves: activity.moves,
         }
     }
 
@@ -101,7 +118,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vitals::{AlarmKind, CallCounts};
+    use crate::vitals::{AlarmKind, CallCounts, LargestState};
     use crate::wire::tests::recorded::check;
 
     #[test]
@@ -138,6 +155,22 @@ mod tests {
             disk_bytes: Some(15),
             calls: vec![calls],
             alarms: AlarmKind::ALL.iter().map(alarm).collect(),
+            memory_used: 24,
+            memory_max: Some(25),
+            memory_resident: Some(26),
+            memory_stored: 27,
+            memory_active: 28,
+            memory_after_failover: 29,
+            writes_refused: 30,
+            actors_max: 31,
+            disk_max: Some(32),
+            state_max: 33,
+            largest_states: vec![LargestState {
+                server_type: "player".to_owned(),
+                bytes: 34,
+            }],
+            busy: 35,
+            moves: 36,
         };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();

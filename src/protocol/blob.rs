@@ -43,6 +43,14 @@ impl Blob {
         bytes: [0; SHORT_MAX],
     });
 
+    /// A part of these bytes, which shares their memory if it can.
+    pub(crate) fn slice(&self, part: &[u8]) -> Self {
+        match &self.0 {
+            Repr::Long(bytes) if part.len() > SHORT_MAX => Self(Repr::Long(bytes.slice_ref(part))),
+            Repr::Long(_) | Repr::Short { .. } => part.into(),
+        }
+    }
+
     /// Reads the last inline byte, so that the processor has this memory in its cache when it is needed.
     pub(crate) fn prefetch(&self) {
         if let Repr::Short { bytes, .. } = &self.0 {

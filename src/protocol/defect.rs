@@ -103,6 +103,18 @@ defects! {
     WatchedRests,
     /// A request follows a hint to a node that is no active member any more.
     HintUnchecked,
+    /// The requests that were deferred for a move count as older than the passivation, so an old grant is valid again.
+    MoveKeepsClaims,
+    /// A move does not wait until the keepers have the state and all replies have left.
+    MoveWithoutDrain,
+    /// A move does not tell the nodes that wait for the next change of the actor.
+    MoveForgetsWatchers,
+    /// A read does not wait for a keeper that refuses copies, although no member was lost.
+    ReadWithoutLoss,
+    /// The reply to a write does not wait for a keeper that refuses copies.
+    WriteWithoutKeeper,
+    /// A full member drops a surplus record before its new holders have acknowledged it.
+    SurplusDroppedEarly,
 
     /// The living members decide if all the others are known dead, however many these are.
     UnboundedDead,
@@ -121,6 +133,8 @@ defects! {
     /// A node that is not a member may propose, and count the votes.
     Outsider,
 
+    /// A node that is admitted to a degraded cluster does not hear which members were lost.
+    NewcomerUnwarned,
     /// Nodes do not tell each other the names that they know.
     NamesUntold,
     /// A leader founds a cluster, or goes on, when most of those that it knows follow it.
@@ -296,7 +310,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 93);
+        assert_eq!(Defect::ALL.len(), 100);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -24,8 +24,8 @@
 //! | the home of a key | `directory`, `inquiry`, `locate`, `census` |
 //! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
 //! | the slots, with the copies that they lack | `slots`, with `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
-//! | what waits, and its limits | `books`, `wanted`, `parked` |
-//! | the view | `layout`, `proof`, `barrier`, `context`, `checks` |
+//! | what waits, and its limits | `books`, `wanted`, `parked`, `moves` |
+//! | the view | `layout`, `proof`, `room`, `barrier`, `context`, `checks` |
 //! | vocabulary and containers, without rules | `messages`, `effect`, `store` |
 
 mod barrier;
@@ -44,11 +44,13 @@ mod leave;
 mod locate;
 mod machine;
 mod messages;
+mod moves;
 mod owner;
 mod parked;
 mod patch;
 mod proof;
 mod rest;
+mod room;
 mod routing;
 mod selection;
 mod server;
@@ -69,8 +71,9 @@ pub use messages::{
     Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
 pub use proof::Proof;
+pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
-pub use slots::{CutEnd, Holdings, PREFETCHED, Records, Stock, Walk};
+pub use slots::{CutEnd, Holdings, PREFETCHED, Records, SLOT_BYTES, Stock, Walk};
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;
 pub(crate) use store::queue::Queue;

@@ -18,6 +18,17 @@
 //! - **Sites** (`site.rs`). The nodes of one machine, or of one zone, may be lost together.
 //! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it has been the home in every view since the last one
 //!   whose barrier it completed, including that one.
+//! - **Rebalancing** (`balance.rs`). An actor that is nearly always called through one node belongs there. Busy actors with mixed callers
+//!   even the load.
+//! - **Move** (`engine/moves.rs`). The owner defers the requests of an actor until it can passivate it. The home reserves the key for the
+//!   target, which claims it when the requests arrive.
+//!
+//! # Memory
+//!
+//! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each member that will store it has reported
+//!   room.
+//! - **Full members** (`engine/room.rs`). A keeper refuses the copies that do not fit, and the barrier waits. Meanwhile a read needs only
+//!   so many copies that their loss would be reported, and a newcomer is admitted.
 //!
 //! # Owner
 //!
@@ -199,6 +210,7 @@
 //! - **Message checks** (`engine/checks.rs`). A part takes only what a correct member can send in the installed epoch.
 
 pub mod agreement;
+pub mod balance;
 pub mod blob;
 #[doc(hidden)]
 pub mod defect;
@@ -207,7 +219,9 @@ pub mod disks;
 pub mod engine;
 pub mod growing;
 pub mod lease;
+pub mod load;
 pub mod members;
+pub mod memory;
 pub mod outage;
 pub mod part;
 pub mod placement;

@@ -168,6 +168,12 @@ impl Part {
             }
             Input::Restart { key, gen_ } => self.step(leased, engine::Input::Restart { key, gen_ }),
             Input::Rest { key, gen_, words } => self.rest(leased, key, gen_, words),
+            Input::Move { key, gen_, to } => {
+                self.step(leased, engine::Input::Move { key, gen_, to })
+            }
+
+            Input::Room(room) => self.step(leased, engine::Input::Room(room)),
+            Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
 
             Input::LinkUp => self.step(leased, engine::Input::Linked),
             Input::LinkDown(peer) => {
@@ -272,10 +278,11 @@ impl Part {
         self.casts.is_empty() && self.engine.is_quiet()
     }
 
-    /// Whether watchers or casts keep a server from its rest. After a rest it may change on another node, which knows neither.
+    /// Whether watchers or casts keep a server from its rest. After a rest it may change on another node, which knows neither. Only
+    /// a move goes ahead with watchers, and tells them to ask again.
     pub fn keeps_awake(&self, key: &Key) -> bool {
-        self.watchers.has(key) && !self.settings.planted.has(Defect::WatchedRests)
-            || self.casts.has(key)
+        let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);
+        is_watched && !self.settings.planted.has(Defect::WatchedRests) || self.casts.has(key)
     }
 
     /// The engine, to read what this node owns and keeps.
@@ -342,6 +349,7 @@ impl Part {
         if self.keeps_awake(&key) {
             return;
         }
+        let is_moving = self.engine.is_moving(&key);
         // The engine refuses the words if it has not seen all outcomes of the server.
         if words.is_none_or(|words| self.engine.remember((&key, gen_), words.ver, words.data)) {
             self.step(
@@ -352,6 +360,11 @@ impl Part {
                 },
             );
             self.stateless.look_at(&key, &self.engine);
+        }
+        let tells = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
+        if tells && !self.engine.is_moving(&key) {
+            let news = self.watchers.moved(&key);
+            news.tell(&self.me, self.engine.view(), &mut self.out);
         }
     }
 
@@ -457,7 +470,10 @@ impl Part {
                 self.watchers.read(&key, &request, self.engine.view());
                 Effect::Run { key, gen_, request }
             }
-            Of::Stop { key, gen_ } => Effect::Stop { key, gen_ },
+            Of::Stop { key, gen_ } => {
+                self.out.exchange.forget_base(&key);
+                Effect::Stop { key, gen_ }
+            }
             Of::Changed(key) => Effect::Changed(key),
             Of::ShowView(peer) | Of::WantView(peer) if self.told.contains(&peer) => return,
             Of::ShowView(peer) => {

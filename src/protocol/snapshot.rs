@@ -98,6 +98,16 @@ pub fn is_blank(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
+/// The state in an encoded [`Snapshot`].
+pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
+    let (variant, mut rest) = snapshot.split_first()?;
+    match variant {
+        1 => growing::next(&mut rest),
+        2 => growing::next(&mut rest).and_then(|_timer| growing::next(&mut rest)),
+        _ => None,
+    }
+}
+
 /// When the server of an encoded [`Snapshot`] wants its next call.
 pub fn due(snapshot: &[u8]) -> Option<u64> {
     timer(snapshot).map(|(due, _)| due)

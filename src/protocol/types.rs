@@ -218,6 +218,9 @@ pub struct Member {
     /// Whether it has a store, and knows the rules for [outages](super::outage). Releases up to 0.2.7 do not.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub knows_outages: bool,
+    /// Whether it reports its [load](super::load), and knows the rules for moves and for full members. Releases up to 0.2.8 do not.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub reports_load: bool,
     /// What later releases say of it.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
@@ -236,6 +239,7 @@ impl Member {
             folder: None,
             off_disk: Vec::new(),
             knows_outages: false,
+            reports_load: false,
             later: Later::default(),
         }
     }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::growing::{self, Later};
 use super::outage::{Absent, Loss, Outage, Ranking};
+use super::site::Site;
 use super::types::{ClusterId, Epoch, FolderId, Mark, Member, NodeId, NodeName, Terms};
 
 /// The most possible losses that are reported. The oldest one is dropped for a further one.
@@ -22,7 +23,7 @@ pub struct View {
     pub leaving: Vec<NodeId>,
     /// The settings in force.
     pub terms: Terms,
-    /// What the cluster has done about losses, if its members have folders.
+    /// What the cluster has done about losses.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub recovery: Option<Box<Recovery>>,
     /// What later releases add. All members must have the same view, so a node passes this on.
@@ -30,7 +31,7 @@ pub struct View {
     pub later: Later,
 }
 
-/// What a view says of the folders of its members: see `members/restore.rs`.
+/// What a view says of lost members, and of the stores of its members: see `members/restore.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
     /// Whether the members answer nobody, since they wait for folders.
@@ -45,6 +46,9 @@ pub struct Recovery {
     /// The outages of those losses whose stores may still come back.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub outages: Vec<Outage>,
+    /// The members that were lost since the last complete barrier, if a newcomer was admitted before the next one. Only newcomers read this.
+    #[serde(default, skip_serializing_if = "growing::is_default")]
+    pub vanished: Vec<(NodeId, Option<Site>)>,
     /// What later releases add.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
@@ -120,6 +124,11 @@ impl View {
     /// Whether `id` is an active member.
     pub fn is_active(&self, id: &NodeId) -> bool {
         self.active().any(|a| a == id)
+    }
+
+    /// Whether all members know the rules for moves and for full members.
+    pub fn shares_load(&self) -> bool {
+        self.members.iter().all(|member| member.reports_load)
     }
 
     /// The settings that all active members were started with, if these are others than those in force.
@@ -220,6 +229,18 @@ impl View {
     /// See [`Recovery::outages`].
     pub fn outages(&self) -> &[Outage] {
         self.recovery.as_ref().map_or(&[], |it| &it.outages)
+    }
+
+    /// See [`Recovery::vanished`].
+    pub fn vanished(&self) -> &[(NodeId, Option<Site>)] {
+        self.recovery.as_ref().map_or(&[], |it| &it.vanished)
+    }
+
+    /// Sets [`Recovery::vanished`].
+    pub fn set_vanished(&mut self, vanished: Vec<(NodeId, Option<Site>)>) {
+        if vanished != self.vanished() {
+            self.recovery.get_or_insert_default().vanished = vanished;
+        }
     }
 
     /// Whether a member has brought that store back.

@@ -401,6 +401,7 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
     };
     match dice.between(0, 12) {
         0 => Msg::Ping {
+            load: None,
             epoch,
             sent: Millis(dice.roll()),
             unheard: many(dice),

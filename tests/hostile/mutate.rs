@@ -168,6 +168,7 @@ fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
         Msg::Inquire { key }
         | Msg::Full { key }
         | Msg::Unavailable { key }
+        | Msg::Reserve { key, .. }
         | Msg::Changed { key } => *key = some_key(dice, all),
         Msg::Report { key, report } => match dice.between(0, 2) {
             0 => *key = some_key(dice, all),

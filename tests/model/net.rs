@@ -403,6 +403,7 @@ impl Content {
             | Msg::Located { .. }
             | Msg::Full { .. }
             | Msg::Unavailable { .. }
+            | Msg::Reserve { .. }
             | Msg::Changed { .. }
             | Msg::ListKeys { .. }
             | Msg::Patch(_)

@@ -8,6 +8,7 @@ use super::calls::{Asked, Call, Counted, Extra, Reply};
 /// What a part is told; none of what is not worth a line.
 pub fn input(input: &Input) -> Option<String> {
     Some(match input {
+        Input::Move { .. } | Input::Room(_) | Input::DropSurplus => format!("{input:?}"),
         Input::Tick { .. } | Input::Refuse => return None,
         Input::Call {
             token,
@@ -97,6 +98,7 @@ pub fn message(msg: &Msg) -> String {
         | Msg::Report { .. }
         | Msg::Full { .. }
         | Msg::Unavailable { .. }
+        | Msg::Reserve { .. }
         | Msg::Changed { .. }
         | Msg::ListKeys { .. }
         | Msg::Patch(_)

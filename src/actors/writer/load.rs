@@ -1,35 +1,46 @@
-//! Reads the store and the previous ones into a stock for each shard, for a cold start.
+//! Reads the store and the previous ones into a stock for each shard, for a cold start. If they do not fit into the memory, the node stops
+//! and says what they need: a store that counted only in part would lose records silently.
+
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use super::{Thread, log_damage};
 use crate::actors::journal::TARGET;
-use crate::actors::messages::Loaded;
+use crate::actors::memory::Memory;
+use crate::actors::messages::{Loaded, ToDisks};
 use crate::actors::part::part_of;
+use crate::config::memory::Mib;
 use crate::disk::{Contents, Entry, Error, read_store};
+use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::PARTS;
-use crate::protocol::engine::Stock;
+use crate::protocol::engine::{SLOT_BYTES, Stock};
+use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
 
 impl Thread {
     /// Reads all records into a stock for each part.
-    pub(super) fn load(&mut self) -> Option<Box<Loaded>> {
+    pub(super) fn load(&mut self) -> ToDisks {
         // The stocks do not have these records, so no part would ever remove them.
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
         if self.clear().is_err() {
             self.store.note_refusal(true);
         }
-        match self.read() {
-            Ok(loaded) => Some(Box::new(loaded)),
-            Err(error) => {
+        let this_node = self.parts.first().map(|part| Arc::clone(&part.this_node));
+        let mut scale = Scale::new(this_node.as_ref().map(|it| &it.memory));
+        match (self.read(&mut scale), scale.shortage()) {
+            (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
+            (Ok(loaded), None) => ToDisks::Loaded(Some(Box::new(loaded))),
+            (Err(error), _) => {
                 warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count");
-                None
+                ToDisks::Loaded(None)
             }
         }
     }
 
     /// Reads the store and the previous ones. A replacement that the disk has refused counts as done.
-    fn read(&mut self) -> Result<Loaded, Error> {
+    fn read(&mut self, scale: &mut Scale<'_>) -> Result<Loaded, Error> {
         let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
         let mut contents = Contents::default();
         let dirs = match &self.to_clear {
@@ -42,14 +53,16 @@ impl Thread {
                 }
             }
             None => {
-                contents = self.store.read(|entry| stocks.take(entry))?;
+                contents = self.store.read(|entry| scale.take(&mut stocks, entry))?;
+                scale.end_store(&stocks);
                 self.store.previous(false)?
             }
         };
         for dir in dirs {
             // A removal speaks only of its own store.
             let mut own = Stocks::new();
-            let old = read_store(&dir, |entry| own.take(entry))?;
+            let old = read_store(&dir, |entry| scale.take(&mut own, entry))?;
+            scale.end_store(&own);
             if contents.add_previous(&old) {
                 previous.merge(own);
             }
@@ -64,12 +77,106 @@ impl Thread {
     }
 }
 
+/// The percentage of the budget that a cold start may fill.
+const FILLED_MAX: u64 = 97;
+
+/// The process is measured again after so many bytes of records.
+const MEASURE_EVERY: usize = 512 * 1024;
+
+/// Watches the memory while the stores are read. When it runs out, the records are only counted.
+struct Scale<'a> {
+    /// None if there is no limit.
+    limit: Option<(&'a Memory, u64)>,
+    /// What the node took before, and what the stores take that were read to their end.
+    before: u64,
+    unmeasured: usize,
+    /// Once the memory has run out: what the process took then beyond the records that were counted.
+    overhead: Option<u64>,
+    /// Once the memory has run out: the size of each record of this store, by the hash of its key.
+    sizes: HashMap<u64, u32>,
+    /// The sum of these sizes, and the most that it has been.
+    counted: (u64, u64),
+}
+
+impl<'a> Scale<'a> {
+    fn new(memory: Option<&'a Memory>) -> Self {
+        Self {
+            limit: memory.and_then(|it| Some((it, it.budget()?))),
+            before: memory.map_or(0, |it| it.usage().used),
+            unmeasured: 0,
+            overhead: None,
+            sizes: HashMap::new(),
+            counted: (0, 0),
+        }
+    }
+
+    /// Takes the next entry of a store, into `stocks` while there is room.
+    fn take(&mut self, stocks: &mut Stocks, entry: &Entry<'_>) {
+        let (kind, name, bytes) = match *entry {
+            Entry::Record {
+                kind, name, data, ..
+            } => (kind, name, SLOT_BYTES + data.len()),
+            Entry::Removal { kind, name } => (kind, name, 0),
+            Entry::Note(_) => return,
+        };
+        if self.overhead.is_some() {
+            return KeyRef::read(kind, name)
+                .into_iter()
+                .for_each(|key| self.count(key.hash(), bytes));
+        }
+        stocks.take(entry);
+        self.unmeasured += bytes;
+        if let Some((memory, budget)) = self.limit.filter(|_| self.unmeasured >= MEASURE_EVERY) {
+            self.unmeasured = 0;
+            let counted = self.before + stocks.bytes();
+            let used = memory.resident().unwrap_or(counted);
+            if used > budget / 100 * FILLED_MAX {
+                self.overhead = Some(used.saturating_sub(counted));
+                let stocks = std::mem::replace(stocks, Stocks::new()).0;
+                for (key, bytes) in stocks.into_iter().flat_map(Stock::into_sizes) {
+                    self.count(key.hash(), bytes);
+                }
+            }
+        }
+    }
+
+    fn end_store(&mut self, stocks: &Stocks) {
+        self.before += stocks.bytes() + std::mem::take(&mut self.counted).1;
+        self.sizes = HashMap::new();
+    }
+
+    /// Why the node cannot go on, if the memory has run out.
+    fn shortage(&self) -> Option<String> {
+        let ((_, budget), needed) = (self.limit?, self.before + self.overhead?);
+        // An allocator rounds each size up, by an eighth at most.
+        let needed = needed + needed.saturating_sub(budget) / 8;
+        let (least, advised) = (
+            Mib(needed / FILLED_MAX * 100),
+            Mib(needed / PASSIVATE * 100),
+        );
+        Some(format!(
+            "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too",
+            Mib(budget)
+        ))
+    }
+
+    fn count(&mut self, hash: u64, bytes: usize) {
+        let before = self.sizes.insert(hash, bytes as u32).unwrap_or(0);
+        self.counted.0 = self.counted.0 + bytes as u64 - u64::from(before);
+        self.counted.1 = self.counted.1.max(self.counted.0);
+    }
+}
+
 /// The stocks, by the index of their shard.
 struct Stocks(Vec<Stock>);
 
 impl Stocks {
     fn new() -> Self {
         Self(vec![Stock::default(); PARTS])
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.iter().map(|it| it.bytes() as u64).sum()
     }
 
     /// Takes the next entry of one store.

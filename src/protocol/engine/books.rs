@@ -116,6 +116,8 @@ impl Pending {
 #[must_use = "the books count a reply until they send or drop it"]
 pub(super) struct Handled {
     ver: u64,
+    /// Whether the request has changed nothing, and is no retry of one that may have.
+    is_read: bool,
     pending: Pending,
     reply: Blob,
 }
@@ -124,6 +126,10 @@ impl Handled {
     /// The version that the reply was computed from.
     pub(super) fn ver(&self) -> u64 {
         self.ver
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.is_read
     }
 
     pub(super) fn pending(&self) -> &Pending {
@@ -232,10 +238,17 @@ impl Books {
     }
 
     /// Counts a reply that waits until the keepers have the version `ver`.
-    pub(super) fn hold_reply(&mut self, pending: Pending, ver: u64, reply: Blob) -> Handled {
+    pub(super) fn hold_reply(
+        &mut self,
+        pending: Pending,
+        ver: u64,
+        is_read: bool,
+        reply: Blob,
+    ) -> Handled {
         self.bytes += reply.len();
         Handled {
             ver,
+            is_read,
             pending,
             reply,
         }

@@ -85,6 +85,13 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
             }
             is_home(layout, "a Report", key, "at", layout.me())
         }
+        Msg::Reserve { key, to } => {
+            is_home(layout, "a Reserve", key, "at", layout.me())?;
+            let is_host = layout.placement().hosts(to, key.kind());
+            is_host.then_some(()).ok_or_else(|| {
+                format!("got a Reserve of {key:?} for {to}; expected an active member that hosts its type")
+            })
+        }
         Msg::Erase { key, gen_, ver } => {
             numbers("an Erase", key, *gen_, *ver)?;
             is_top(layout, "an Erase", key, "from", from)

@@ -4,6 +4,7 @@
 use super::barrier::Barrier;
 use super::layout::Layout;
 use super::proof::Proof;
+use super::room::{Lost, Room};
 use crate::protocol::defect::Planted;
 
 /// The circumstances of a step.
@@ -12,6 +13,8 @@ pub(super) struct Context {
     pub(super) layout: Layout,
     pub(super) barrier: Barrier,
     pub(super) proof: Proof,
+    pub(super) room: Room,
+    pub(super) lost: Lost,
     /// How many ticks have passed.
     pub(super) tick: u64,
     pub(super) planted: Planted,

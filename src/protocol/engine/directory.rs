@@ -10,6 +10,7 @@ use super::effect::Effects;
 use super::inquiry::{Claims, Inquiries};
 use super::keeper::Keeper;
 use super::messages::Msg;
+use super::moves::Moves;
 use super::slots::{Rec, Slot, Slots, Swept};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
@@ -20,6 +21,7 @@ pub(super) struct Directory<'a> {
     pub(super) cx: &'a Context,
     pub(super) slots: &'a mut Slots,
     pub(super) inquiries: &'a mut Inquiries,
+    pub(super) moves: &'a mut Moves,
 }
 
 /// What the home tells itself when it wants to own a key.
@@ -78,13 +80,18 @@ impl Directory<'_> {
         if self.slots.is_unavailable(cx, &key) {
             return out.send(from, Msg::Unavailable { key: key.to_key() });
         }
-        if self.slots.is_full_for(key) {
+        if self.slots.is_full_for(cx, key) {
             return out.send(from, Msg::Full { key: key.to_key() });
         }
-        match owner_for(cx, &key, from) {
-            Some(host) if host == from => self.grant(from, key, rests, out),
+        // A member whose grant was lost gets it again, since the home names it to all others.
+        let next = match live_owner(cx, slot) {
+            Some(_) => Some(from.clone()),
+            None => owner_for(cx, &key, from).map(|host| self.next_owner(&key, host)),
+        };
+        match next {
+            Some(host) if host == *from => self.grant(from, key, rests, out),
             // That node claims the key when the requests of `from` reach it.
-            Some(host) => out.send(from, owner_is(host)),
+            Some(host) => out.send(from, owner_is(&host)),
             // `from` has the same view, and knows that no member hosts the server type.
             None => {}
         }
@@ -103,12 +110,14 @@ impl Directory<'_> {
             self.inquiries.ask(&self.cx.layout, &key, None, out);
             return Verdict::Wait;
         }
+        let next = self.next_owner(&key, host);
         match live_owner(self.cx, slot) {
             Some(owner) if owner != me => Verdict::OwnerIs(owner.clone()),
             _ if self.slots.is_unavailable(self.cx, &key) => Verdict::Unavailable,
-            None if self.slots.is_full_for(key) => Verdict::Full,
-            None if host != me => Verdict::OwnerIs(host.clone()),
+            None if self.slots.is_full_for(self.cx, key) => Verdict::Full,
+            None if next != *me => Verdict::OwnerIs(next),
             Some(_) | None => {
+                self.moves.granted(&key);
                 let (ver, data) = self.state_to_grant(key);
                 Verdict::Grant { ver, data }
             }
@@ -137,8 +146,18 @@ impl Directory<'_> {
         has_authority(self.cx, self.inquiries, &key, slot).then(|| owner.clone())
     }
 
+    /// The member that is to own a key without an owner, if `host` wants it. The target of a move goes first. One that is short of memory
+    /// gives way to the first host, which mostly has the record already. If that member claims the key, it gets the same answer.
+    fn next_owner(&self, key: &Key, host: &NodeId) -> NodeId {
+        let wanted = self.moves.reserved_for(key).unwrap_or(host);
+        let first = || self.cx.layout.placement().first_host(key);
+        let instead = self.cx.room.short.contains(wanted).then(first).flatten();
+        instead.unwrap_or(wanted).clone()
+    }
+
     /// Records `to` as the owner that has not confirmed yet, and tells it so.
     fn grant(&mut self, to: &NodeId, key: Swept<'_>, rests: u64, out: &mut dyn Effects) {
+        self.moves.granted(&key);
         let (ver, data) = self.state_to_grant(key);
         let (cx, slots) = (self.cx, &mut *self.slots);
         let gen_ = cx.layout.epoch();

@@ -16,8 +16,8 @@
 //!   still a member reports it. If a copy has a live, confirmed owner, its keeper leaves the report to this owner, as it leaves
 //!   the copies to it at an install.
 //! - *Nobody becomes the owner meanwhile.* In this epoch only this home grants the key, and only after all members have
-//!   reported. An owner stays the owner until the next view, or until its server goes to rest. Servers go to rest only after the
-//!   barrier, which gives this home authority anyway. So a report stays true, and it does not matter which of two questions it
+//!   reported. An owner stays the owner until the next view, or until its server goes to rest. The servers of other members go to rest
+//!   only after the barrier, which gives this home authority anyway. So a report stays true, and it does not matter which of two questions it
 //!   answers.
 //! - *The grant is remembered.* Its record has this epoch as its generation, which no other record of this key can have. So
 //!   from then on the home has authority over this key.
@@ -115,7 +115,7 @@ impl Inquiries {
                 return Some(Finding::Owner);
             }
             Report::Copy { gen_, ver, data } => {
-                if !keeper.merge(from, key, Copied::hold(gen_, ver, &data), out) {
+                if !keeper.merge(from, key, Copied::hold(gen_, ver, &data), true, out) {
                     return None;
                 }
             }

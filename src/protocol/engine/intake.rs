@@ -4,12 +4,13 @@
 //! Rule: **Intake** (retries).
 //!
 //! The rule owns no state. [`Intake`] enters a request in the books, and queues it in the slot of its key if the server lives here. It
-//! reads the wanted requests and the leave.
+//! reads the wanted requests, the moves and the leave.
 
 use super::books::{Books, Origin, Pending};
 use super::effect::Effects;
 use super::leave::Leave;
 use super::messages::{Answer, Request};
+use super::moves::Moves;
 use super::server;
 use super::slots::{Slots, Swept};
 use super::wanted::Wanted;
@@ -31,6 +32,7 @@ pub(super) struct Intake<'a> {
     pub(super) books: &'a mut Books,
     pub(super) slots: &'a mut Slots,
     pub(super) wanted: &'a Wanted,
+    pub(super) moves: &'a Moves,
     pub(super) leave: &'a Leave,
     pub(super) planted: Planted,
 }
@@ -68,7 +70,8 @@ impl Intake<'_> {
             return None;
         }
         let pending = self.books.enter(origin, request);
-        let Some(mut own) = own.filter(|_| !self.leave.defers(&pending)) else {
+        let is_deferred = self.leave.defers(&pending) || self.moves.is_draining(&key);
+        let Some(mut own) = own.filter(|_| !is_deferred) else {
             return Some(pending);
         };
         server::run(&mut own, pending, self.planted, out);

@@ -36,6 +36,9 @@ impl Keeper<'_> {
             out.refuse(from, format!("got {got}; expected {expected}"));
             false
         };
+        if !self.slots.has_room_for(self.cx, key, copied, false) {
+            return false;
+        }
         match self.slots.stored(key) {
             // A late Put of an owner that has put the server to rest since. It does not wait for an acknowledgement.
             Some(Stored::Own(own)) if (gen_, ver) < (own.gen_, own.ver) => false,
@@ -80,12 +83,14 @@ impl Keeper<'_> {
         }
     }
 
-    /// Keeps the newer of a copy without an owner and the state that is here. False if no correct member can have sent this copy.
+    /// Keeps the newer of a copy without an owner and the state that is here. False if there is no room for it, or if no
+    /// correct member can have sent it. `is_awaited`: whether a client needs the copy here.
     pub(super) fn merge(
         &mut self,
         from: &NodeId,
         key: Swept<'_>,
         copied: Copied<'_>,
+        is_awaited: bool,
         out: &mut dyn Effects,
     ) -> bool {
         let Copied { gen_, ver, .. } = copied;
@@ -103,6 +108,12 @@ impl Keeper<'_> {
             Some(Slot::Rec(rec)) if (gen_, ver) <= (rec.gen_, rec.ver) => {
                 // `from` has this copy, so that we need not send it back.
                 self.slots.hold_ack(self.cx, from, key, gen_, ver);
+            }
+            _ if !self
+                .slots
+                .has_room_for(self.cx, key.borrowed(), copied, is_awaited) =>
+            {
+                return false;
             }
             Some(Slot::Rec(_)) | None => {
                 let rec = Rec::without_owner(gen_, ver, copied.data);

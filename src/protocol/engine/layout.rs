@@ -195,6 +195,11 @@ impl Layout {
         self.lineage.len() == 2
     }
 
+    /// Whether it has changed more than once.
+    pub(super) fn has_changed_often(&self) -> bool {
+        self.lineage.len() > 2
+    }
+
     /// Whether the lineage ends with the installed placement.
     pub(super) fn is_consistent(&self) -> bool {
         self.lineage.last().is_none_or(|p| *p == self.placement)

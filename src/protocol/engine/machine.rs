@@ -25,11 +25,13 @@ use super::layout::Layout;
 use super::leave::Leave;
 use super::locate::{Locator, Questions};
 use super::messages::Request;
+use super::moves::Moves;
 use super::owner::Owner;
 use super::parked::Parked;
 use super::patch::{LARGE_BYTES, Patches};
 use super::proof::Proof;
 use super::rest::Rests;
+use super::room::{Lost, Room};
 use super::routing::Router;
 use super::slots::{Slots, Swept};
 use super::suspects::{Suspects, Trials};
@@ -54,6 +56,7 @@ pub struct Engine {
     parked: Parked,
     patches: Patches,
     rests: Rests,
+    moves: Moves,
     leave: Leave,
     /// The latest epoch before which no disk can bring back a copy.
     purged: Epoch,
@@ -68,6 +71,8 @@ impl Engine {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
                 proof: Proof::default(),
+                room: Room::default(),
+                lost: Lost::default(),
                 tick: 0,
                 planted: Planted::NONE,
             },
@@ -81,6 +86,7 @@ impl Engine {
             parked: Parked::new(),
             patches: Patches::new(LARGE_BYTES),
             rests: Rests::default(),
+            moves: Moves::default(),
             leave: Leave::default(),
             purged: Epoch(0),
         }
@@ -131,6 +137,7 @@ impl Engine {
     /// Ends every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
+            self.cx.lost.clear();
             self.cx.barrier.say_done(&self.cx.layout, out);
             self.try_complete(out);
         }
@@ -141,8 +148,9 @@ impl Engine {
         if !self.cx.barrier.try_complete(&self.cx.layout) {
             return;
         }
+        let has_changed_often = self.cx.layout.has_changed_often();
         self.cx.layout.restart_lineage();
-        self.slots.drop_surplus(&self.cx, out);
+        self.slots.drop_surplus(&self.cx, has_changed_often, out);
         out.push(Effect::Progress(self.cx.layout.epoch(), Progress::Complete));
         self.directory().end_inquiries(out);
         self.router().claim_again(0, out);
@@ -173,6 +181,7 @@ impl Engine {
             cx: &self.cx,
             slots: &mut self.slots,
             inquiries: &mut self.inquiries,
+            moves: &mut self.moves,
         }
     }
 
@@ -181,6 +190,7 @@ impl Engine {
             books: &mut self.books,
             slots: &mut self.slots,
             wanted: &self.wanted,
+            moves: &self.moves,
             leave: &self.leave,
             planted: self.cx.planted,
         }
@@ -200,6 +210,7 @@ impl Engine {
                 books: &mut self.books,
                 slots: &mut self.slots,
                 inquiries: &mut self.inquiries,
+                moves: &mut self.moves,
                 rests: &self.rests,
                 leave: &self.leave,
             },

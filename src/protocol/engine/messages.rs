@@ -10,6 +10,7 @@ use super::super::growing::{NotKnown, is_default};
 use super::super::ring::Ids;
 use super::super::types::{Epoch, Key, Kind, NodeId, NodeName, RequestId};
 use super::super::view::View;
+use super::room::Room;
 use super::selection::{Page, Selection};
 
 /// The first byte of a condemned call: see [`Request::condemn`]. The layer above begins no call with it.
@@ -318,6 +319,13 @@ pub enum Msg {
         /// The key.
         key: Key,
     },
+    /// From an owner that moves its actor, to the home: this member should own the key next.
+    Reserve {
+        /// The key.
+        key: Key,
+        /// The target of the move.
+        to: NodeId,
+    },
 }
 
 /// Reads an answer. One that only later releases know leaves open whether the request was carried out.
@@ -377,6 +385,7 @@ impl Msg {
             | Self::Report { key, .. }
             | Self::Full { key }
             | Self::Unavailable { key }
+            | Self::Reserve { key, .. }
             | Self::Changed { key }
             | Self::Patch(Patch { key, .. })
             | Self::Erase { key, .. } => Some(key),
@@ -476,6 +485,19 @@ pub enum Input {
         /// The generation of the server.
         gen_: Epoch,
     },
+    /// The actor should move. Its requests are deferred, and a `Rest` completes the move.
+    Move {
+        /// The key.
+        key: Key,
+        /// The generation of the actor.
+        gen_: Epoch,
+        /// The member that should own it.
+        to: NodeId,
+    },
+    /// This is what the members report of their memory now.
+    Room(Box<Room>),
+    /// This node needs the memory of its surplus records. All disks have what the members had at the last such input.
+    DropSurplus,
     /// A message of a peer.
     Message {
         /// The sender.
@@ -607,6 +629,7 @@ impl Msg {
             | Self::Locate { .. }
             | Self::ListKeys { .. }
             | Self::Patch(_)
+            | Self::Reserve { .. }
             | Self::Inquire { .. } => false,
         }
     }
@@ -650,6 +673,7 @@ impl Msg {
             | Self::Unavailable { .. }
             | Self::Changed { .. }
             | Self::NotKnown(_)
+            | Self::Reserve { .. }
             | Self::Erase { .. } => 0,
         }
     }

@@ -94,7 +94,9 @@ impl Owner<'_> {
         if let Some(data) = data {
             self.own.write(data);
         }
-        let handled = self.books.hold_reply(pending, self.own.ver, reply);
+        // A request with the id of a client makes a version, unless it is a retry.
+        let is_read = !changed && !pending.request().once;
+        let handled = self.books.hold_reply(pending, self.own.ver, is_read, reply);
         self.own.waiting_mut().push_back(handled);
         if changed {
             self.own.replicate(self.cx.tick, out);
@@ -122,7 +124,24 @@ impl Owner<'_> {
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
             self.books.send_reply(handled, out);
         }
+        if !self.cx.room.refusing.is_empty() {
+            self.send_degraded(out);
+        }
         self.own.unlist_if_settled();
+    }
+
+    /// Sends the replies to reads that wait only for keepers without memory: see `room.rs`.
+    #[cold]
+    fn send_degraded(&mut self, out: &mut dyn Effects) {
+        let (cx, planted) = (self.cx, self.cx.planted);
+        let may_leave = |own: &Own, handled: &Handled| {
+            let is_read = handled.is_read() || planted.has(Defect::WriteWithoutKeeper);
+            is_read && is_readable(cx, own, handled.ver())
+        };
+        let next = |own: &Own| own.waiting.iter().position(|it| may_leave(own, it));
+        while let Some(handled) = next(&self.own).and_then(|at| self.own.waiting_mut().remove(at)) {
+            self.books.send_reply(handled, out);
+        }
     }
 
     /// Drops the reply just computed if there is no room for it. Its client hears that the outcome is unknown. If the
@@ -142,7 +161,16 @@ impl Owner<'_> {
         if !self.own.listed.lags {
             return;
         }
-        if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
+        let is_refused = |(id, acked): &(NodeId, Option<u64>)| {
+            acked.is_none() && self.cx.room.refusing.contains(id)
+        };
+        if self.own.is_unsettled()
+            && self.own.waiting.is_empty()
+            && self.own.keepers.iter().any(is_refused)
+        {
+            // There may be many such keys, for a long time. The healing sends them again when there is room.
+            self.own.leave_to_healing();
+        } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
             self.own.replicate(self.cx.tick, out);
         } else {
             self.own.list_as_lagging(self.cx.tick);
@@ -164,7 +192,8 @@ pub(super) fn take_key(
     let acked = (cx.planted.has(Defect::GrantIsAck) && !cx.layout.is_home(&key)).then_some(ver);
     let keepers = cx.layout.keepers(&key, cx.layout.me());
     let keepers = keepers.map(|id| (id.clone(), acked)).collect();
-    let own = Own::new(gen_, ver, data, keepers, !cx.barrier.is_done_sent());
+    let mut own = Own::new(gen_, ver, data, keepers, !cx.barrier.is_done_sent());
+    own.may_lack_copies = slots.get(key).is_some_and(Slot::is_unsettled);
     slots.insert(key, Slot::Own(Box::new(own)));
     if let Some(mut own) = slots.owned(key) {
         server::start(&mut own, out);
@@ -196,6 +225,16 @@ pub(super) fn revisit_lagging(
             }
         }
     }
+}
+
+/// Whether a read of that version may be answered although keepers that refuse copies lack it.
+fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
+    let keepers = own.keepers.iter();
+    let (having, lacking): (Vec<_>, Vec<_>) = keepers.partition(|(_, acked)| *acked >= Some(ver));
+    let holders = having.iter().map(|(id, _)| id).chain([cx.layout.me()]);
+    let is_reported = cx.lost.would_report(&cx.layout, &Vec::from_iter(holders));
+    lacking.iter().all(|(id, _)| cx.room.refusing.contains(id))
+        && (is_reported && own.is_unsettled() || cx.planted.has(Defect::ReadWithoutLoss))
 }
 
 /// The version from which a server may answer reads by itself: the latest one, if all keepers have it and no reply waits for them.

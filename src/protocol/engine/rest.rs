@@ -38,6 +38,10 @@
 //! of an earlier epoch is under way, and `healing` is free for the Holds. A leaving node puts no server to rest: the barrier
 //! hands over what it owns anyway.
 //!
+//! There is one exception, since a degraded cluster completes no barrier and must still free memory. A home that is short of memory
+//! passivates its own actors at any time. Nobody else grants their keys or asks about them, and the home keeps the record. Until it is
+//! done, it does not even wait for the keepers: its barrier then waits for the Holds, as it would have waited for the Puts.
+//!
 //! Rule: **Rest** (rest).
 //!
 //! [`Rests`] owns the count of the servers that were put to rest here. It turns the slot of an idle server into a record, and reads
@@ -65,22 +69,18 @@ impl Rests {
         self.count
     }
 
-    /// Puts a server to rest that got no request for long, if it may rest.
+    /// Puts a server to rest that [may rest](may_rest).
     pub(super) fn rest(
         &mut self,
         cx: &Context,
         slots: &mut Slots,
-        leave: &Leave,
         key: Swept<'_>,
-        gen_: Epoch,
         out: &mut dyn Effects,
     ) {
-        if !may_rest(cx, slots, leave, &key, gen_) {
-            return;
-        }
         let Some(Slot::Own(own)) = slots.remove(key) else {
             return;
         };
+        let gen_ = own.gen_;
         out.push(Effect::Stop {
             key: key.to_key(),
             gen_,
@@ -106,17 +106,22 @@ impl Rests {
 
 /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
 pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, gen_: Epoch) -> bool {
-    if !cx.barrier.is_complete() || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX {
+    let (layout, barrier) = (&cx.layout, &cx.barrier);
+    let is_pressed = !barrier.is_complete() && cx.room.short.contains(layout.me());
+    let is_in_time = barrier.is_complete() || is_pressed && layout.is_home(key);
+    // Then the barrier waits for the record as it waits for the owner.
+    let may_lag = is_pressed && !barrier.is_done_sent();
+    if !is_in_time || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX && !may_lag {
         return false;
     }
-    // The sweep has ended before the barrier.
+    // No sweep changes what is read here but the keepers, and these count only when the sweep has ended.
     let own = slots.unswept().get(key).and_then(Slot::as_own);
     own.is_some_and(|own| {
         own.gen_ == gen_
             && own.running.is_empty()
             && own.waiting.is_empty()
             && own.server != Server::Restarting
-            && !own.lags()
+            && (!own.lags() || may_lag)
             && own.keepers.is_empty() == (cx.layout.backups() == 0)
     })
 }

@@ -21,6 +21,7 @@ use super::inquiry::{Finding, Inquiries};
 use super::keeper::Keeper;
 use super::leave::Leave;
 use super::messages::{Answer, Msg, Report};
+use super::moves::Moves;
 use super::rest::Rests;
 use super::slots::{Slots, Swept};
 use super::wanted::Wanted;
@@ -37,6 +38,7 @@ pub(super) struct Router<'a> {
     pub(super) books: &'a mut Books,
     pub(super) slots: &'a mut Slots,
     pub(super) inquiries: &'a mut Inquiries,
+    pub(super) moves: &'a mut Moves,
     pub(super) rests: &'a Rests,
     pub(super) leave: &'a Leave,
 }
@@ -88,7 +90,11 @@ impl Router<'_> {
         out: &mut dyn Effects,
     ) {
         let key = self.slots.touch(self.cx, key, out);
-        if let Some(mut own) = self.slots.owned(key) {
+        if let Some(mut own) = self
+            .slots
+            .owned(key)
+            .filter(|_| !self.moves.is_draining(&key))
+        {
             return server::run(&mut own, pending, self.cx.planted, out);
         }
         match self.known_owner(key, &pending, hint) {
@@ -137,6 +143,50 @@ impl Router<'_> {
         let hosts = owner_for(cx, &key, me) == Some(me);
         if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
             self.own(key, gen_, ver, data, out);
+        }
+    }
+
+    /// Has the home reserve a key that was just passivated for the member `to`, and sends the deferred requests on their way.
+    pub(super) fn follow_move(&mut self, key: Swept<'_>, to: NodeId, out: &mut dyn Effects) {
+        let (cx, key_again) = (self.cx, key.to_key());
+        if !cx.planted.has(Defect::MoveKeepsClaims) {
+            self.wanted.renew(&key, self.rests.count());
+        }
+        match cx.layout.placement().home(&key) {
+            Some(home) if home != cx.layout.me() => {
+                out.send(home, Msg::Reserve { key: key_again, to })
+            }
+            Some(_) | None => {
+                self.moves.reserve(key_again, to, cx.tick);
+                self.claim(key, out);
+            }
+        }
+    }
+
+    /// Gives actors their deferred requests, since they do not move.
+    pub(super) fn resume(&mut self, keys: &[Key], out: &mut dyn Effects) {
+        for key in keys {
+            let key = self.slots.touch(self.cx, key, out);
+            self.run_waiting(key, out);
+        }
+    }
+
+    /// Notes that `from` has a record of ours. A home ignores the claims of a former owner until it has the record, so we claim again.
+    pub(super) fn hold_ack(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        gen_: Epoch,
+        ver: u64,
+        out: &mut dyn Effects,
+    ) {
+        let layout = &self.cx.layout;
+        self.slots.hold_ack(self.cx, from, key, gen_, ver);
+        if self.wanted.count(&key) > 0
+            && layout.view().shares_load()
+            && layout.placement().home(&key) == Some(from)
+        {
+            self.claim(key, out);
         }
     }
 
@@ -203,6 +253,11 @@ impl Router<'_> {
     /// Makes this node the owner of `key`, and passes the requests that waited for that to the server.
     fn own(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64, data: Blob, out: &mut dyn Effects) {
         owner::take_key(self.cx, self.slots, key, gen_, ver, data, out);
+        self.run_waiting(key, out);
+    }
+
+    /// Passes the requests that wait for an owned key to its actor.
+    fn run_waiting(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         if let Some(mut own) = self.slots.owned(key) {
             let may_run = |pending: &Pending| !self.leave.defers(pending);
             let run = |pending| server::run(&mut own, pending, self.cx.planted, out);
@@ -219,7 +274,7 @@ impl Router<'_> {
 
     /// Whether nothing holds a request back. It must not overtake those that wait.
     fn may_go(&self, key: &Key, pending: &Pending) -> bool {
-        self.wanted.count(key) == 0 && !self.leave.defers(pending)
+        self.wanted.count(key) == 0 && !self.leave.defers(pending) && !self.moves.is_draining(key)
     }
 
     fn directory(&mut self) -> Directory<'_> {
@@ -227,6 +282,7 @@ impl Router<'_> {
             cx: self.cx,
             slots: self.slots,
             inquiries: self.inquiries,
+            moves: self.moves,
         }
     }
 }

@@ -33,6 +33,7 @@ use super::store::table::{Role, Table, Tagged};
 use super::store::timers::Timers;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
+use crate::protocol::snapshot::is_blank;
 use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
 use blanks::Blanks;
 use healing::{Healer, Healing};
@@ -40,6 +41,7 @@ use inventory::Inventory;
 use sweep::{GiveUp, Sweep, Sweeper};
 
 pub use changes::{CutEnd, Records, Walk};
+pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{Owned, Stored};
 pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
@@ -193,11 +195,31 @@ impl Slots {
     }
 
     /// Whether there is no room for a new server `key`. Only the home with authority asks: it knows whether the server exists.
-    pub(super) fn is_full_for(&self, key: Swept<'_>) -> bool {
+    pub(super) fn is_full_for(&self, cx: &Context, key: Swept<'_>) -> bool {
         // Blanks have a limit of the same size for themselves. Only those beyond it take room from servers.
         let blanks = self.inventory.table().blanks().saturating_sub(self.max);
         let is_left_over = |slot: &Slot| slot.role() == Role::Blank;
-        self.servers() + blanks >= self.max && self.get(key).is_none_or(is_left_over)
+        let is_full = self.servers() + blanks >= self.max || cx.room.is_full_for(&cx.layout, &key);
+        is_full && self.get(key).is_none_or(is_left_over)
+    }
+
+    /// Whether there is memory for this copy: see `room.rs`. One that takes no more than the slot does always fits.
+    #[inline]
+    pub(super) fn has_room_for(
+        &self,
+        cx: &Context,
+        key: SweptRef<'_>,
+        copied: Copied<'_>,
+        is_awaited: bool,
+    ) -> bool {
+        let takes = |is_new_key| cx.room.takes(cx.layout.me(), self.bytes(), is_new_key);
+        if takes(true) && takes(false) {
+            return true;
+        }
+        match self.inventory.table().find(key.0).map(Slot::data) {
+            Some(kept) if copied.data.len() <= kept.len() => true,
+            kept => takes(kept.is_none() && !is_awaited && !is_blank(copied.data)),
+        }
     }
 
     /// Whether `key` is unavailable: see `proof.rs`. Only the home with authority asks, since it has the latest copy of all members.
@@ -322,6 +344,11 @@ impl Slots {
         }
     }
 
+    /// About how much memory the slots take.
+    pub(super) fn bytes(&self) -> usize {
+        self.inventory.bytes()
+    }
+
     /// How many keys are known to lack copies in this view.
     pub(super) fn unsettled(&self) -> usize {
         self.inventory.unsettled()
@@ -369,19 +396,22 @@ impl Slots {
 
     /// Continues the sweep, and sends the next copies.
     pub(super) fn heal(&mut self, cx: &Context, out: &mut dyn Effects) {
-        self.sweeper(cx).advance(out);
+        if self.healing.wants_keys() {
+            self.sweeper(cx).advance(out);
+        }
         self.healer(cx).send_next(out);
     }
 
     /// Makes [`heal`](Self::heal) send all unacknowledged copies again: a peer was connected, and copies may have been lost with
     /// its last connection.
     pub(super) fn reopen_copies(&mut self) {
-        self.healing.reopen();
+        self.healing.reopen(&mut self.inventory);
     }
 
     /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old.
     pub(super) fn resend_copies(&mut self, cx: &Context, age: u64, out: &mut dyn Effects) {
-        self.healer(cx).resend(age, out);
+        let has_sent_all = !self.is_healing();
+        self.healer(cx).resend(age, has_sent_all, out);
     }
 
     /// Ends the healing if all copies that this node answers for are in place. Returns whether they are.
@@ -393,13 +423,20 @@ impl Slots {
             return cx.planted.has(Defect::DoneWithoutAcks);
         }
         self.healing.clear();
+        *self.inventory.has_unlisted() = false;
         true
     }
 
-    /// Drops surplus records and old blanks, since the barrier is complete.
-    pub(super) fn drop_surplus(&mut self, cx: &Context, out: &mut dyn Effects) {
-        self.sweep.drop_surplus(&mut self.inventory);
+    /// Drops surplus records and old blanks, since the barrier is complete. `retains`: whether all holders of a key may be new to it, so
+    /// that none of their disks has it yet.
+    pub(super) fn drop_surplus(&mut self, cx: &Context, retains: bool, out: &mut dyn Effects) {
+        self.sweep.drop_surplus(cx, &mut self.inventory, retains);
         self.blanks.drop_old(cx, &mut self.inventory, out);
+    }
+
+    /// Drops surplus records that their new holders have, although the barrier is not complete.
+    pub(super) fn drop_surplus_early(&mut self, cx: &Context) {
+        self.sweep.drop_surplus_early(cx, &mut self.inventory);
     }
 
     /// Drops old blanks if this node serves alone.
@@ -427,7 +464,10 @@ impl Slots {
         [
             ("what the table knows of slots", table.is_tagged()),
             ("the slots that were looked at", all_fit),
-            ("the number of unsettled keys", self.inventory.is_counted()),
+            (
+                "the bytes and the unsettled keys",
+                self.inventory.is_counted(),
+            ),
         ]
     }
 

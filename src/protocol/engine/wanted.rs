@@ -44,6 +44,13 @@ impl Wanted {
         self.by_key.get(key).map(|want| want.rests)
     }
 
+    /// Lets the requests for `key` count as if they had come when `rests` actors had been passivated here.
+    pub(super) fn renew(&mut self, key: &Key, rests: u64) {
+        if let Some(want) = self.by_key.get_mut(key) {
+            want.rests = rests;
+        }
+    }
+
     /// Notes that this node claims `key` now. Returns the [`rests`](Self::rests) for the claim; none if no request waits.
     pub(super) fn note_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let want = self.by_key.get_mut(key)?;

@@ -87,7 +87,7 @@ impl Admission {
     }
 
     /// The joiner to admit next: one per view, and only when all copies of the view are in place. A sole active member can
-    /// make no copies, so it does not wait for them.
+    /// make no copies, so it does not wait for them. Nor do members that have no memory for them.
     pub(super) fn next_joiner(
         &self,
         facts: &Facts,
@@ -96,7 +96,7 @@ impl Admission {
     ) -> Option<&Member> {
         let settled = facts.synced || facts.view.active().count() <= 1 || facts.view.waits();
         // A newcomer would not know of a loss that an operator must accept first, and would answer clients.
-        if !settled
+        if !(settled || facts.needs_room())
             || refuses_loss
             || facts.role != Role::Member
             || facts.view.members.len() >= VIEW_MAX
@@ -104,10 +104,11 @@ impl Admission {
             return None;
         }
         // A node without a folder may be of a release that would answer in a view that waits.
-        // In the same way, one that knows no outages would serve the keys that wait.
+        // In the same way, one that knows no outages would serve the keys that wait, and an older one would take missing copies for granted.
         let is_welcome = |c: &&Candidate| {
             (c.member.folder.is_some() || !facts.view.waits())
                 && (c.member.knows_outages || facts.view.outages().is_empty())
+                && (c.member.reports_load || settled)
         };
         let mut welcome = self.queue.iter().filter(is_welcome);
         let next = welcome.find(|c| c.is_admissible(facts, health));

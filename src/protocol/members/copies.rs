@@ -46,13 +46,14 @@ impl Copies {
         self.doubt(view);
     }
 
-    /// This node has joined the other members of that view. Nodes join one at a time, and only when all copies are in place. So the
-    /// others have their copies.
+    /// This node has joined the other members of that view. Nodes join one at a time, when all copies are in place. So the others have
+    /// their copies, unless the view says that they had no memory to replace those of vanished members.
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
         self.history = None;
         // By which rule their copies were placed, this node does not know.
         self.holders = others.map(|member| (member.id.clone(), None)).collect();
+        self.vanished = view.vanished().iter().cloned().collect();
     }
 
     /// That view goes on from the folders. Some servers have fewer copies if members are missing. A loss has been told once.
@@ -126,6 +127,11 @@ impl Copies {
     /// Who vanished.
     pub(super) fn vanished(&self) -> impl Iterator<Item = &NodeId> {
         self.vanished.keys()
+    }
+
+    /// Who vanished, and where they ran.
+    pub(super) fn vanished_sites(&self) -> Vec<(NodeId, Option<Site>)> {
+        self.vanished.clone().into_iter().collect()
     }
 }
 

@@ -15,6 +15,9 @@ use crate::protocol::view::View;
 /// For how many heartbeats a command waits for its result, and a refused node waits before it asks again.
 pub(super) const PATIENCE_HEARTBEATS: u64 = 25;
 
+/// For how many heartbeats a view without memory for its copies lasts at least. Meanwhile the last newcomer takes what it can.
+const DEGRADED_HEARTBEATS: u64 = 15;
+
 /// Where one life of a node stands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Facts {
@@ -27,6 +30,8 @@ pub(super) struct Facts {
     pub(super) installed: Millis,
     /// Whether the barrier of the view is complete.
     pub(super) synced: bool,
+    /// Whether a member has refused copies in this view, for lack of memory.
+    pub(super) is_degraded: bool,
     /// When this node started, or became a member of this line of views.
     pub(super) joined: Millis,
     pub(super) terms: InForce,
@@ -46,6 +51,7 @@ impl Facts {
             view: View::alone(cluster, me.clone()),
             installed: Millis(0),
             synced: false,
+            is_degraded: false,
             joined: Millis(0),
             terms: InForce::new(timings, me.terms),
             links: Links::default(),
@@ -73,7 +79,7 @@ impl Facts {
         self.role = Role::Member;
         self.view = view;
         self.installed = self.now;
-        self.synced = false;
+        (self.synced, self.is_degraded) = (false, false);
         if !same_line {
             self.joined = self.now;
         }
@@ -83,6 +89,12 @@ impl Facts {
     pub(super) fn on_synced(&mut self) {
         self.synced = true;
         self.terms.on_synced(&self.view);
+    }
+
+    /// Whether the copies lack memory that only a newcomer can bring.
+    pub(super) fn needs_room(&self) -> bool {
+        let has_lasted = self.now - self.installed >= self.heartbeats(DEGRADED_HEARTBEATS);
+        self.is_degraded && !self.synced && has_lasted && self.view.shares_load()
     }
 
     /// The timings in force.

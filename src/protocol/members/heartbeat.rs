@@ -127,6 +127,7 @@ impl Pinger<'_> {
                 pong: owed.map(|sent| Pong { epoch, sent }),
                 can_wait: self.lease.can_wait(sent, to),
                 disk: self.disks.progress_for(sent, to).map(Box::new),
+                load: None,
             },
         ));
     }

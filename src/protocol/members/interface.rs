@@ -62,6 +62,8 @@ pub enum Input {
         /// Whether the *done* of every member has arrived.
         complete: bool,
     },
+    /// In this epoch a member refuses copies for lack of memory, so the barrier may never complete.
+    OutOfMemory(Epoch),
     /// This node stops, whether or not it has handed over. From now on it answers nobody and does not vote.
     Stop {
         /// Whether it will not come back under its name.

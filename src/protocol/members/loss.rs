@@ -21,6 +21,7 @@ use super::outages;
 use crate::protocol::defect::Defect;
 use crate::protocol::disks::Note;
 use crate::protocol::outage::Loss;
+use crate::protocol::site::Site;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
 use crate::protocol::view::{LOSSES_MAX, Restored, View};
 
@@ -64,6 +65,11 @@ impl Losses {
     /// The epoch of the loss because of which this node answers nobody.
     pub(super) fn refusing(&self) -> Option<Epoch> {
         self.refusing
+    }
+
+    /// The members that have vanished since the last complete barrier, and where they ran.
+    pub(super) fn vanished(&self) -> Vec<(NodeId, Option<Site>)> {
+        self.copies.vanished_sites()
     }
 
     pub(super) fn handed_over(&self) -> &BTreeSet<NodeId> {

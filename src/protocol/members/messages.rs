@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::agreement;
 use crate::protocol::disks::{Folder, Progress};
 use crate::protocol::growing::{self, NotKnown};
+use crate::protocol::load::NodeLoad;
 use crate::protocol::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -26,6 +27,9 @@ pub enum Msg {
         /// How far the sender's disk is, if any member has one.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         disk: Option<Box<Progress>>,
+        /// The load of the sender. The drivers add it and read it.
+        #[serde(default, skip_serializing_if = "growing::is_default")]
+        load: Option<Box<NodeLoad>>,
     },
     /// The answer to a ping that cannot wait.
     Pong(Pong),

@@ -87,6 +87,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
         .map(Vec::len)
         .chain(restored.map(|it| it.previous.len().max(it.changes.len())))
         .chain(types)
+        .chain([view.vanished().len()])
         .find(|count| *count > LINKS_MAX)
     {
         return wrong(format!(

@@ -114,6 +114,7 @@ impl Wishes {
         let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
             && joiner.is_none_or(|joiner| joiner.folder.is_none())
             && !facts.view.waits()
+            && !facts.needs_room()
             && !facts.view.tracks_losses();
         Some(facts.view.next(out, joiner.filter(|_| may_join), &[]))
     }

@@ -19,9 +19,12 @@ use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::growing::Later;
 use super::super::ring::{Ids, Known, RING_LEN, Ring, is_long};
-use super::super::snapshot::{BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
+use super::super::snapshot::{self, BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
 use super::requests;
 use super::schedule::{Rung, Schedule, TimerChange};
+
+/// From so many bytes on, a state shares the memory of its encoded backup.
+const SHARED_FROM: usize = 1_024;
 
 /// The backup of one running server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -75,6 +78,8 @@ pub enum Failure {
     Final,
     /// The handler could not reach another server. A client's retry is carried out. If a timer made the request, it rings again.
     Passing,
+    /// The cluster has no memory for the change. A client's retry is carried out, and a timer stays due, however long that takes.
+    NoRoom,
     /// The server crashed, and ends now.
     Crash,
 }
@@ -117,6 +122,28 @@ impl Backup {
             ring_len: RING_LEN as u8,
             planted: Planted::NONE,
         })
+    }
+
+    /// Lets a large state share the memory of `data`, the encoded form of this backup. The part keeps that anyway.
+    pub fn share(&mut self, data: &Blob) {
+        if data.len() >= SHARED_FROM {
+            self.state = snapshot::state(data).map(|state| data.slice(state));
+        }
+    }
+
+    /// By how many bytes the state and the timers would grow with this change.
+    pub fn growth(&self, change: &Change, timers: &[TimerChange]) -> usize {
+        let before = self.state.as_ref().map_or(0, |state| state.len());
+        let after = match change {
+            Change::None => before,
+            Change::State(state) => state.len(),
+            Change::Deleted => return 0,
+        };
+        // The time has no bearing on the weight.
+        let next = (!timers.is_empty()).then(|| self.timers.after(self.rung, timers.to_vec(), 0));
+        let next = next.and_then(Result::ok);
+        let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
+        (after + of_timers.1).saturating_sub(before + of_timers.0)
     }
 
     /// For checks: lets the server remember fewer replies, and breaks a rule on purpose.
@@ -166,6 +193,11 @@ impl Backup {
             requests::time_of(call).and_then(|due| self.timers.rung_by(due, request.made_ms));
         self.rung = timer.map(|_| Rung::Unread);
         timer
+    }
+
+    /// Whether the request in hand rings a timer.
+    pub fn is_ringing(&self) -> bool {
+        self.rung.is_some()
     }
 
     /// Ends the timer that is due, or its round, since the handler gets its call now. The next backup says so, even if the handler fails.
@@ -226,6 +258,9 @@ impl Backup {
             // The client may retry, but no copy of this try may be carried out.
             request.once = false;
             self.rung = self.rung.map(|_| Rung::Unfinished);
+        } else if let Failure::NoRoom = failure {
+            // No version is made, since a keeper may have no room even for that.
+            (request.once, self.rung) = (false, None);
         } else if self.planted.has(Defect::FailureEndsRounds) {
             self.rung = self.rung.map(|_| Rung::Condemned);
         }
@@ -315,7 +350,9 @@ impl Backup {
             return Ok(None);
         }
         self.ver += 1;
-        self.encode(&self.ring).map(Some)
+        let data = self.encode(&self.ring)?;
+        self.share(&data);
+        Ok(Some(data))
     }
 
     /// Encodes the backup, with this memory of requests.

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use super::super::engine::{Engine, Msg};
-use super::super::types::NodeId;
+use super::super::types::{Key, NodeId};
 use super::super::view::View;
 use super::effect::Effect;
 use super::frame::{FrameWriter, Head};
@@ -111,6 +111,13 @@ impl Exchange {
         let mut outboxes = self.outboxes.iter_mut();
         if let Some((_, outbox)) = outboxes.find(|(id, _)| id == peer) {
             outbox.disconnected();
+        }
+    }
+
+    /// Drops the versions of a key that were kept for patches, since this node no longer owns it.
+    pub(super) fn forget_base(&mut self, key: &Key) {
+        for (_, outbox) in &mut self.outboxes {
+            outbox.forget_base(key);
         }
     }
 

@@ -33,10 +33,9 @@ impl Hints {
         self.young.get(hash).or_else(|| self.old.get(hash))
     }
 
-    /// Notes where a request was sent, unless an owner is known already. A known entry is not renewed: the request may have
-    /// followed that entry.
+    /// Notes where a request was sent. An entry that names this node already is not renewed: the request may have followed it.
     pub(super) fn learn(&mut self, key: &Key, owner: &NodeId) {
-        if self.of(key).is_none() {
+        if self.of(key) != Some(owner) {
             if self.young.len() >= OWNERS_MAX {
                 self.next_period();
             }
@@ -74,10 +73,12 @@ mod tests {
         hints.learn(&key(1), &first);
         for _ in 0..2 * PERIOD_TICKS {
             assert_eq!(hints.of(&key(1)), Some(&first));
-            hints.learn(&key(1), &second);
+            hints.learn(&key(1), &first);
             hints.tick();
         }
         assert_eq!(hints.of(&key(1)), None);
+        hints.learn(&key(1), &first);
+        // The actor has moved.
         hints.learn(&key(1), &second);
         assert_eq!(hints.of(&key(1)), Some(&second));
     }

@@ -5,7 +5,7 @@
 //! Each input comes with a [`Leased`], which names its view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Ran, Request, Selection, Stock};
+use super::super::engine::{Ran, Request, Room, Selection, Stock};
 use super::super::types::{ClusterId, Epoch, Key, Kind, NodeId};
 use super::super::view::View;
 use super::backup::LastWords;
@@ -101,6 +101,13 @@ pub enum Input {
         gen_: Epoch,
         words: Option<LastWords>,
     },
+    /// An actor should move to the member `to`. The part defers its requests, and the next `Rest` that succeeds completes the move.
+    Move { key: Key, gen_: Epoch, to: NodeId },
+
+    /// This is what the members report of their memory now.
+    Room(Box<Room>),
+    /// The node needs the memory of its surplus records. All disks have what the members had at the last such input.
+    DropSurplus,
 
     /// A peer was connected.
     LinkUp,

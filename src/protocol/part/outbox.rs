@@ -162,6 +162,10 @@ impl Outbox {
         }
     }
 
+    pub(super) fn forget_base(&mut self, key: &Key) {
+        self.bases.forget(key);
+    }
+
     /// Notes that we took in a frame of the peer, which we must acknowledge.
     pub(super) fn owe_ack(&mut self, taken: Taken) {
         if self.taken.len() == FRAMES_MAX {

@@ -3,7 +3,8 @@
 //! Rule: **Watchers** (casts and timers).
 //!
 //! A node asks for the version of a server, and thereby to be told of the next change. We tell it once, when all keepers have that change.
-//! Then it asks again. A watched server does not go to rest. Only speed depends on this: the other node also asks again with each new view,
+//! Then it asks again. A watched server does not go to rest, and a move counts as a change.
+//! Only speed depends on this: the other node also asks again with each new view,
 //! and from time to time. This file only reads the engine.
 
 use std::collections::BTreeMap;
@@ -86,6 +87,12 @@ impl Watchers {
         }
         self.changed.remove(key);
         Some(self.take(key))
+    }
+
+    /// Takes the watchers of an actor that has moved. They ask its next owner.
+    pub(super) fn moved(&mut self, key: &Key) -> News {
+        self.changed.remove(key);
+        self.take(key)
     }
 
     /// Whether a change waits for its keepers.

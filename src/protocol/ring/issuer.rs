@@ -31,7 +31,7 @@ pub(super) const SPAN_MAX: u16 = u16::MAX - 2;
 
 impl RequestId {
     /// The bits that identify the issuer, if a node gave this id.
-    pub(super) fn issuer(self) -> u128 {
+    pub(crate) fn issuer(self) -> u128 {
         self.0 >> NUMBER_BITS
     }
 

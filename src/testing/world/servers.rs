@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 
 use crate::actors::instance::Instance;
+use crate::actors::memory::Memory;
 use crate::actors::part::ThisNode;
 use crate::actors::server::{AwakeServer, Hosting, Served};
 use crate::call::{self, Calls, Question};
@@ -81,6 +82,7 @@ impl<G: GenServer> AnyServer for AwakeServer<G> {
 /// What a server knows of a simulated node.
 pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
     ThisNode {
+        memory: Memory::default(),
         name,
         calls,
         crashes: None,

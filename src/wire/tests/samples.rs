@@ -9,7 +9,9 @@ use crate::protocol::disks::{Folder, Found, Note, Progress};
 use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
+use crate::protocol::load::{Activity, NodeLoad};
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
+use crate::protocol::memory::Usage;
 use crate::protocol::site::Site;
 use crate::protocol::types::{
     FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
@@ -72,6 +74,42 @@ pub(super) fn restored_view() -> View {
         is_lossy: true,
         ..Restored::default()
     })
+}
+
+/// A view that has admitted a newcomer before the copies of a lost member were replaced.
+fn degraded_view() -> View {
+    let member = Member {
+        reports_load: true,
+        ..somewhere("a@h")
+    };
+    let mut view = View::alone(ClusterId(1), member.clone());
+    view.set_vanished(vec![(id("b@h"), member.site), (id("c@h"), None)]);
+    view
+}
+
+fn load() -> NodeLoad {
+    NodeLoad {
+        memory: Usage {
+            sample: 1,
+            budget: 1 << 40,
+            resident: 3,
+            used: 4,
+            active: 5,
+            stored: 6,
+            reserve: 7,
+            refuses_copies: true,
+            reserves_for_failover: false,
+        },
+        actors: Activity {
+            busy: vec![(Kind::of("room"), 8)],
+            is_available: true,
+            is_stable: false,
+            release: 9,
+            moves: 10,
+            asks: 11,
+            answers: 12,
+        },
+    }
 }
 
 pub(super) fn folder() -> Folder {
@@ -252,6 +290,13 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
         ("Report: nothing", report(Report::Nothing)),
         ("Full", Msg::Full { key: key("a") }),
         ("Unavailable", Msg::Unavailable { key: key("a") }),
+        (
+            "Reserve",
+            Msg::Reserve {
+                key: key("a"),
+                to: id("b@h"),
+            },
+        ),
         ("Reply: unavailable", reply(Answer::Unavailable)),
         ("Changed", Msg::Changed { key: key("a") }),
         (
@@ -432,6 +477,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         pong: None,
         can_wait: false,
         disk: Some(Box::new(progress)),
+        load: None,
     };
     let mut in_wave = progress();
     (in_wave.is_stopping, in_wave.wave) = (true, 3);
@@ -445,6 +491,26 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 pong: Some(pong),
                 can_wait: true,
                 disk: None,
+                load: None,
+            },
+        ),
+        (
+            "Ping: load",
+            members::Msg::Ping {
+                epoch,
+                sent,
+                unheard: Vec::new(),
+                pong: None,
+                can_wait: false,
+                disk: None,
+                load: Some(Box::new(load())),
+            },
+        ),
+        (
+            "ViewIs: degraded",
+            members::Msg::ViewIs {
+                view: degraded_view(),
+                asked: epoch,
             },
         ),
         ("Ping: disk", ping_with(progress())),

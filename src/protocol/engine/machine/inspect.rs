@@ -111,6 +111,9 @@ impl Engine {
         self.cx.layout.forget_history(key);
         self.cx.barrier.forget_history(self.slots.has_blanks());
         self.forwards.forget_history();
+        if self.cx.room.refusing.is_empty() && !self.view().shares_load() {
+            self.cx.lost.clear();
+        }
         if self.slots.timers().is_empty() {
             self.suspects.forget_losses();
         }

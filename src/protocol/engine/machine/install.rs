@@ -22,9 +22,14 @@ impl Engine {
         out: &mut dyn Effects,
     ) {
         let is_purged = self.is_purged();
+        let draining = self.moves.clear();
+        self.router().resume(&draining, out);
+        let before = self.view().clone();
         let Some(mut change) = self.cx.layout.install(view, self.cx.planted) else {
             return;
         };
+        let view = self.cx.layout.view();
+        self.cx.lost.install(&before, view, stock.is_some());
         self.cx.proof = Proof::of(self.cx.layout.view(), self.cx.planted);
         if stock.is_some() {
             // Any disk may bring a later state of any key, so no home has authority, and no copy is known to be in place.

@@ -6,7 +6,7 @@ use crate::protocol::engine::messages::{Copied, Patch, Record};
 use crate::protocol::engine::slots::{Holdings, Own};
 use crate::protocol::engine::store::bases::Bases;
 use crate::protocol::engine::{directory, leave, owner, rest, timers};
-use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
 use crate::protocol::view::View;
 
 impl Engine {
@@ -49,6 +49,11 @@ impl Engine {
     /// How many bytes of requests, replies and messages wait here.
     pub fn held_bytes(&self) -> usize {
         self.books.bytes() + self.parked.bytes()
+    }
+
+    /// About how much memory the slots take.
+    pub fn stored_bytes(&self) -> usize {
+        self.slots.bytes()
     }
 
     /// How many servers this part has, owned or copied.
@@ -115,9 +120,44 @@ impl Engine {
     }
 
     /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
-    #[doc(hidden)]
     pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
         rest::may_rest(&self.cx, &self.slots, &self.leave, key, gen_)
+    }
+
+    /// Whether the actor of `key` can begin to move to the member `to`.
+    pub fn may_move(&self, key: &Key, gen_: Epoch, to: &NodeId) -> bool {
+        let layout = &self.cx.layout;
+        let is_target = to != layout.me() && layout.placement().hosts(to, key.kind());
+        let is_calm = self.cx.barrier.is_complete() && !self.leave.is_quiescing();
+        is_target && is_calm && self.view().shares_load() && self.owns(key) == Some(gen_)
+    }
+
+    /// Whether the requests for `key` are deferred, since its actor is about to move.
+    pub fn is_moving(&self, key: &Key) -> bool {
+        self.moves.is_draining(key)
+    }
+
+    /// Whether the actor of `key` has handled and answered all requests, and does not move.
+    pub fn is_idle(&self, key: &Key) -> bool {
+        let is_idle = |own: &Own| own.running.is_empty() && own.waiting.is_empty();
+        self.own(key).is_some_and(is_idle) && !self.is_moving(key)
+    }
+
+    /// Whether a write of `key` would bring a keeper its first copy, as far as this owner knows.
+    pub fn lacks_copy(&self, key: &Key) -> bool {
+        self.own(key)
+            .is_some_and(|own| own.may_lack_copies && own.acked().is_none())
+    }
+
+    /// How many places the table of slots has.
+    pub fn places(&self) -> usize {
+        self.slots.unswept().places()
+    }
+
+    /// The actor type and the encoded snapshot in this place of the table.
+    pub fn snapshot_at(&self, place: usize) -> Option<(Kind, &[u8])> {
+        let (key, slot) = self.slots.unswept().content_at(place)?;
+        Some((key.kind(), slot.data()))
     }
 
     /// The time for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.

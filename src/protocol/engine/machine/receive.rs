@@ -41,7 +41,7 @@ impl Engine {
             let key = key.to_key();
             checks::hold(&self.cx.layout, &key, gen_, ver).map(|()| {
                 let key = self.touch(&key, out);
-                self.keeper().merge(from, key, copied, out)
+                self.keeper().merge(from, key, copied, false, out)
             })
         } else {
             checks::put(&self.cx.layout, key, gen_, ver).map(|()| {
@@ -70,7 +70,7 @@ impl Engine {
             for (key, (is_hold, gen_, ver)) in copies {
                 let key = self.touch(key, out);
                 if *is_hold {
-                    self.slots.hold_ack(&self.cx, from, key, *gen_, *ver);
+                    self.router().hold_ack(from, key, *gen_, *ver, out);
                 } else if let Some(mut owner) = self.owner(key, *gen_) {
                     owner.put_ack(leased, from, *ver, out);
                 }
@@ -172,13 +172,13 @@ impl Engine {
                 data,
             } => {
                 let (swept, copied) = (self.touch(&key, out), Copied::hold(gen_, ver, &data));
-                if self.keeper().merge(from, swept, copied, out) {
+                if self.keeper().merge(from, swept, copied, false, out) {
                     out.send(from, Msg::HoldAck { key, gen_, ver });
                 }
             }
             Msg::HoldAck { key, gen_, ver } => {
                 let key = self.touch(&key, out);
-                self.slots.hold_ack(&self.cx, from, key, gen_, ver);
+                self.router().hold_ack(from, key, gen_, ver, out);
             }
             Msg::Done { heard, clean } => {
                 self.cx.barrier.done(from, heard, clean, out);
@@ -234,6 +234,10 @@ impl Engine {
             Msg::Erase { key, gen_, ver } => {
                 let key = self.touch(&key, out);
                 self.slots.erase(key, gen_, ver);
+            }
+            Msg::Reserve { key, to } => {
+                self.touch(&key, out);
+                self.moves.reserve(key, to, self.cx.tick);
             }
             // The checks refuse it.
             Msg::NotKnown(_) => {}

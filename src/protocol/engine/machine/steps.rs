@@ -2,12 +2,14 @@
 
 use super::Engine;
 use crate::protocol::blob::Blob;
+use crate::protocol::defect::Defect;
 use crate::protocol::engine::books::{Origin, Pending};
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::{Answer, Input, Ran, Request};
+use crate::protocol::engine::room::Room;
 use crate::protocol::engine::slots::{Slot, Swept};
 use crate::protocol::engine::timers::{self, Due};
-use crate::protocol::engine::{owner, server, suspects};
+use crate::protocol::engine::{owner, rest, server, suspects};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// How many ticks a message may stay unanswered before it is sent again.
@@ -56,15 +58,23 @@ impl Engine {
             }
             Input::Rest { key, gen_ } => {
                 let key = self.touch(&key, out);
-                self.rests
-                    .rest(&self.cx, &mut self.slots, &self.leave, key, gen_, out);
+                self.rest(key, gen_, out);
             }
+            Input::Move { key, gen_, to } => {
+                if self.may_move(&key, gen_, &to) {
+                    self.moves.begin(&key, to, self.cx.tick);
+                }
+            }
+            Input::Room(room) => self.set_room(leased, *room, out),
+            Input::DropSurplus => self.slots.drop_surplus_early(&self.cx),
             Input::Install(view) => self.install(leased, view, None, out),
             Input::Calm(epoch) => self.trials().calm(epoch, out),
             Input::Heal => self.slots.heal(&self.cx, out),
             Input::Tick => {
                 self.cx.tick += 1;
                 self.slots.drop_blanks_alone(&self.cx);
+                let late = self.moves.expire(self.cx.tick);
+                self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);
             }
             Input::Linked => {
@@ -223,6 +233,31 @@ impl Engine {
             return out.answer(token, Answer::Leaving);
         }
         self.accept(key, Origin::Local(token), request, hint, out);
+    }
+
+    /// Passivates an actor if it may. If it is to move, sends its requests after it.
+    fn rest(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
+        let (cx, slots) = (&self.cx, &mut self.slots);
+        let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
+        if !rest::may_rest(cx, slots, &self.leave, &key, gen_) && !skips_drain {
+            return;
+        }
+        self.rests.rest(cx, slots, key, out);
+        if let Some(to) = self.moves.end(&key) {
+            self.router().follow_move(key, to, out);
+        }
+    }
+
+    /// Takes the news about memory. Reads may have waited for a keeper that is full now, and copies for one that has room again.
+    fn set_room(&mut self, leased: bool, room: Room, out: &mut dyn Effects) {
+        let before = std::mem::replace(&mut self.cx.room, room.above(self.slots.bytes())).refusing;
+        let now = &self.cx.room.refusing;
+        if before.iter().any(|id| !now.contains(id)) {
+            self.slots.reopen_copies();
+        }
+        if now.iter().any(|id| !before.contains(id)) {
+            self.revisit_lagging(leased, None, out);
+        }
     }
 
     /// Drops the request or the question of a client that gave up, unless a server of this node has it.

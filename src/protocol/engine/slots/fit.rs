@@ -91,6 +91,7 @@ fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Fit {
     let keepers = placement.keepers_among(first, me, cx.layout.backups());
     let same = keepers.iter().copied().eq(own.keeper_ids());
     if !same {
+        own.may_lack_copies = true;
         let before = std::mem::take(&mut own.keepers);
         let acked = |id| before.iter().find(|(keeper, _)| keeper == id)?.1;
         own.keepers = keepers.iter().map(|&id| (id.clone(), acked(id))).collect();

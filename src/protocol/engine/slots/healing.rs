@@ -7,7 +7,11 @@
 //!                 └── Linked ───┘ └─ Tick: some of those that are not acknowledged are sent again
 //! ```
 //!
-//! The slot of a key says whether the key is settled. The lists may still name settled keys.
+//! The slot of a key says whether the key is settled. The lists may still name settled keys. They are bounded, since a full node has no
+//! memory for a list of all its keys. If an unsettled key is left out, a walk through the table finds it again.
+//!
+//! A member that refuses copies gets each of them once, since it acknowledges those that it has. After that it gets only a trickle, in
+//! case one was lost.
 //!
 //! Rule: **Healing** (views).
 //!
@@ -30,6 +34,18 @@ const HEAL_AT_ONCE: usize = 256;
 /// How many keys with missing copies we look at in one tick, to send them again. Only few copies get lost.
 const RESENT_AT_A_TICK: usize = 1_024;
 
+/// The most keys that are listed as sent. The sweep and the walk pause while so many are open.
+const LISTED_MAX: usize = 16 * RESENT_AT_A_TICK;
+
+/// How many places of the table one step of a walk looks at.
+const WALKED_AT_ONCE: usize = 512;
+
+/// While the list of sent keys does not empty, a walk begins after so many ticks.
+const WALK_TICKS: u64 = 50;
+
+/// How many bytes are sent again in one tick to members that refuse copies, and what each copy counts besides its state.
+const TRICKLE_BYTES: (usize, usize) = (64 * 1024, 1024);
+
 /// The copies that this epoch needs and that are not in place yet. After this node has sent its `Done`, only copies of servers that
 /// go to rest are left.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -38,6 +54,10 @@ pub(super) struct Healing {
     open: Vec<Key>,
     /// The keys whose copies were sent.
     sent: VecDeque<Key>,
+    /// The next place of the walk that is under way, and the `moves` of the table when it began.
+    walk: Option<(usize, u32)>,
+    /// The bytes of the trickle that the next ticks have yet to pay for.
+    debt: usize,
 }
 
 impl Healing {
@@ -47,12 +67,18 @@ impl Healing {
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.open.is_empty()
+        !self.open.is_empty() || self.walk.is_some()
+    }
+
+    /// Whether more keys may be queued.
+    pub(super) fn wants_keys(&self) -> bool {
+        self.open.len() < LISTED_MAX
     }
 
     /// Lists all unacknowledged copies as not sent.
-    pub(super) fn reopen(&mut self) {
+    pub(super) fn reopen(&mut self, inventory: &mut Inventory) {
         self.open.extend(self.sent.drain(..));
+        self.begin_walk(inventory);
     }
 
     /// Empties the lists, and frees their memory.
@@ -63,7 +89,14 @@ impl Healing {
     /// Wipes what no later step depends on. `unsettled` is the only key, if it lacks copies.
     pub(super) fn forget_history(&mut self, unsettled: Option<&Key>) {
         let sent = unsettled.filter(|_| self.open.is_empty());
-        self.sent = sent.into_iter().cloned().collect();
+        (self.sent, self.debt) = (sent.into_iter().cloned().collect(), 0);
+    }
+
+    /// Begins a walk if keys were left out of the lists.
+    fn begin_walk(&mut self, inventory: &mut Inventory) {
+        if std::mem::take(inventory.has_unlisted()) {
+            self.walk = Some((0, inventory.table().moves()));
+        }
     }
 }
 
@@ -77,6 +110,9 @@ pub(super) struct Healer<'a> {
 impl Healer<'_> {
     /// Sends the next copies for the first time.
     pub(super) fn send_next(&mut self, out: &mut dyn Effects) {
+        if self.healing.wants_keys() {
+            self.walk();
+        }
         for _ in 0..HEAL_AT_ONCE {
             let Some(key) = self.healing.open.pop() else {
                 return;
@@ -85,9 +121,14 @@ impl Healer<'_> {
         }
     }
 
-    /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old.
-    pub(super) fn resend(&mut self, age: u64, out: &mut dyn Effects) {
+    /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old. `has_sent_all`: whether
+    /// each copy was sent once.
+    pub(super) fn resend(&mut self, age: u64, has_sent_all: bool, out: &mut dyn Effects) {
         let tick = self.cx.tick;
+        if has_sent_all && (self.healing.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
+            self.healing.begin_walk(self.inventory);
+        }
+        self.healing.debt = self.healing.debt.saturating_sub(TRICKLE_BYTES.0);
         // The owner itself sends the keys that lag again.
         let is_due = |own: &Own| !own.listed.lags && own.put_at + age <= tick;
         let count = self.healing.sent.len().min(RESENT_AT_A_TICK);
@@ -95,7 +136,13 @@ impl Healer<'_> {
         for keys in sent.chunks(PREFETCHED) {
             prefetch_keys(self.inventory.table(), keys.iter().map(Key::borrowed));
             for key in keys {
-                self.send_copies(key, is_due, out);
+                match self.refused_bytes(key) {
+                    Some(_) if self.healing.debt >= TRICKLE_BYTES.0 => self.list_as_sent(key),
+                    refused => {
+                        self.healing.debt += refused.map_or(0, |bytes| bytes + TRICKLE_BYTES.1);
+                        self.send_copies(key, is_due, out);
+                    }
+                }
             }
         }
     }
@@ -111,7 +158,7 @@ impl Healer<'_> {
             return self.settle_record(key);
         }
         missing.for_each(|to| out.copy(to, key, false));
-        self.healing.sent.push_back(key.clone());
+        self.list_as_sent(key);
     }
 
     /// Notes that `from` has a copy that this node passed on.
@@ -143,10 +190,8 @@ impl Healer<'_> {
         {
             rec.set_acks(None);
             if self.cx.barrier.is_complete() && !self.cx.layout.belongs_here(key) {
-                let slot = self.inventory.remove(key);
-                if let Some((slot, retained)) = slot.zip(self.inventory.retained()) {
-                    retained.push(self.cx.layout.epoch(), key, slot.version(), slot.data());
-                }
+                self.inventory
+                    .remove_and_retain(self.cx.layout.epoch(), key);
             }
         }
     }
@@ -160,8 +205,49 @@ impl Healer<'_> {
             if is_due(&own) {
                 own.send_puts(self.cx.tick, out);
             }
-            self.healing.sent.push_back(key.clone());
+            self.list_as_sent(key);
         }
+    }
+
+    fn list_as_sent(&mut self, key: &Key) {
+        match self.healing.sent.len() < LISTED_MAX {
+            true => self.healing.sent.push_back(key.clone()),
+            false => *self.inventory.has_unlisted() = true,
+        }
+    }
+
+    /// Lists the unsettled keys in the next places of the walk.
+    fn walk(&mut self) {
+        let Some((next, moves)) = self.healing.walk else {
+            return;
+        };
+        let table = self.inventory.table();
+        // The table may have moved slots to places that the walk has passed.
+        let next = if moves == table.moves() { next } else { 0 };
+        let end = table.places().min(next + WALKED_AT_ONCE);
+        self.healing.walk = (end < table.places()).then_some((end, table.moves()));
+        let is_unsettled = |place: &usize| table.at(*place).is_some_and(Slot::is_unsettled);
+        let keys = (next..end)
+            .filter(is_unsettled)
+            .filter_map(|at| table.key_at(at));
+        for key in keys.collect::<Vec<_>>() {
+            match self.refused_bytes(&key) {
+                Some(_) => self.list_as_sent(&key),
+                None => self.healing.queue(&key),
+            }
+        }
+    }
+
+    /// The size of the copy of `key`, if only members that refuse copies lack it.
+    fn refused_bytes(&self, key: &Key) -> Option<usize> {
+        let (cx, refusing) = (self.cx, &self.cx.room.refusing);
+        let slot = refusing
+            .first()
+            .and_then(|_| self.inventory.table().get(key))?;
+        let lacks = |id: &&NodeId| copy_for(cx, key, slot, id).is_some();
+        let mut lacking = cx.layout.top(key).filter(lacks).peekable();
+        let is_refused = lacking.peek().is_some() && lacking.all(|id| refusing.contains(id));
+        is_refused.then(|| slot.data().len())
     }
 }
 

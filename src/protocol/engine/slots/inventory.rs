@@ -16,7 +16,10 @@ use crate::protocol::engine::store::lagging::Lagging;
 use crate::protocol::engine::store::queue::Queue;
 use crate::protocol::engine::store::table::Table;
 use crate::protocol::engine::store::timers::Timers;
-use crate::protocol::types::{Key, KeyRef, NodeId};
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+
+/// What a slot takes besides its snapshot: its box, and its places in the table.
+pub const SLOT_BYTES: usize = 128;
 
 /// The slots, and what is derived from them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -31,6 +34,10 @@ struct Derived {
     stamp: Stamp,
     /// How many slots with this stamp lack copies.
     unsettled: usize,
+    /// What the slots take, each counted with [`SLOT_BYTES`].
+    bytes: usize,
+    /// Whether a slot may lack copies that is in no list. The healing then walks through the table.
+    has_unlisted: bool,
     /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. A key that only
     /// the barrier of this epoch waits for is in `healing` alone.
     lagging: Lagging,
@@ -63,6 +70,7 @@ impl Derived {
     }
 
     fn leave(&mut self, slot: &Slot) {
+        self.bytes -= SLOT_BYTES + slot.data().len();
         self.recount(slot.stamp(), slot.is_unsettled(), false);
     }
 }
@@ -80,7 +88,17 @@ impl Inventory {
     /// Notes an install: no slot has been adapted to its view yet.
     pub(super) fn next_stamp(&mut self) {
         self.derived.stamp = self.derived.stamp.wrapping_add(1);
-        self.derived.unsettled = 0;
+        (self.derived.unsettled, self.derived.has_unlisted) = (0, false);
+    }
+
+    /// About how much memory the slots take.
+    pub(super) fn bytes(&self) -> usize {
+        self.derived.bytes
+    }
+
+    /// Whether a slot may lack copies that is in no list.
+    pub(super) fn has_unlisted(&mut self) -> &mut bool {
+        &mut self.derived.has_unlisted
     }
 
     /// How many keys are known to lack copies in this view.
@@ -113,6 +131,7 @@ impl Inventory {
                 self.derived.mark(key.hash(), slot.mark_mut());
             }
         }
+        self.derived.bytes += SLOT_BYTES + slot.data().len();
         let before = self.table.insert(key.clone(), slot)?;
         self.derived.leave(&before);
         Some(before)
@@ -128,6 +147,14 @@ impl Inventory {
             changes.drop_slot(key, &slot);
         }
         Some(slot)
+    }
+
+    /// Removes a record that the disks of its holders may lack: see `retained.rs`.
+    pub(super) fn remove_and_retain(&mut self, epoch: Epoch, key: &Key) {
+        let slot = self.remove(key);
+        if let Some((slot, retained)) = slot.zip(self.retained()) {
+            retained.push(epoch, key, slot.version(), slot.data());
+        }
     }
 
     /// Remembers from now on what the disk lacks. It has all slots that are here now.
@@ -187,10 +214,12 @@ impl Inventory {
         })
     }
 
-    /// Whether the number of unsettled keys is right.
+    /// Whether the bytes and the number of unsettled keys are right.
     pub(super) fn is_counted(&self) -> bool {
         let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_unsettled();
+        let bytes = self.table.values().map(|it| SLOT_BYTES + it.data().len());
         self.unsettled() == self.table.values().filter(counts).count()
+            && self.bytes() == bytes.sum::<usize>()
     }
 
     /// Wipes what no later step depends on, as long as `key` is the only key.
@@ -203,6 +232,7 @@ impl Inventory {
             }
         }
         if let Some(mut owned) = self.owned(key) {
+            owned.own.may_lack_copies = false;
             if !owned.unsettled {
                 owned.own.sync_ver = 0;
             }
@@ -258,6 +288,7 @@ impl Owned<'_> {
     /// Replaces the snapshot by one that only remembers more requests.
     pub(super) fn remember(&mut self, data: Blob) {
         self.derived.mark(self.key.hash(), &mut self.own.is_marked);
+        self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
         self.own.data = data;
     }
 
@@ -297,6 +328,12 @@ impl Owned<'_> {
         self.derived.lagging.add(tick, self.key, listed);
     }
 
+    /// Takes an unsettled key off the list, although it lags.
+    pub(crate) fn leave_to_healing(&mut self) {
+        self.derived.lagging.leave(&mut self.own.listed);
+        self.derived.has_unlisted = true;
+    }
+
     /// Takes the key off the list if no reply waits, and the keepers have the latest version.
     pub(crate) fn unlist_if_settled(&mut self) {
         if self.listed.lags && self.waiting.is_empty() && !self.lags() {
@@ -334,6 +371,7 @@ impl Kept<'_> {
         if self.rec.data.len() == data.len() {
             self.rec.data.copy_from_slice(data);
         } else {
+            self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
             self.rec.data = State::from_slice(data);
         }
         self.derived.timers.note(|| self.key.to_key(), data);

@@ -43,6 +43,8 @@ pub(crate) struct Own {
     pub(super) stamp: Stamp,
     /// Whether the disk lacks this version: see `changes.rs`.
     pub(super) is_marked: bool,
+    /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission control reads this.
+    pub(crate) may_lack_copies: bool,
     pub(crate) keepers: Keepers,
     pub(crate) data: Blob,
     /// Requests that were handled. Their replies leave as soon as the keepers have the version.
@@ -106,6 +108,7 @@ impl Own {
             server: Server::Up,
             stamp: 0,
             is_marked: false,
+            may_lack_copies: false,
             keepers,
             data,
             waiting: Queue::default(),
@@ -125,6 +128,11 @@ impl Own {
         }
         // `None` sorts first, so that one keeper without a copy makes the minimum `None`.
         self.keepers.iter().map(|(_, ver)| *ver).min().flatten()
+    }
+
+    /// Whether this epoch's barrier waits for the key.
+    pub(crate) fn is_unsettled(&self) -> bool {
+        self.unsettled
     }
 
     /// Whether some keeper does not have the latest version.
@@ -241,7 +249,7 @@ impl Slot {
     }
 
     /// Whether copies of the key are missing.
-    pub(super) fn is_unsettled(&self) -> bool {
+    pub(crate) fn is_unsettled(&self) -> bool {
         match self {
             Self::Own(own) => own.unsettled,
             Self::Rec(rec) => rec.acks.is_some(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::inventory::Inventory;
+use super::inventory::{Inventory, SLOT_BYTES};
 use super::slot::{Rec, Slot};
 use super::sweep::GiveUp;
 use crate::protocol::engine::effect::Effects;
@@ -39,6 +39,17 @@ impl Stock {
                 self.put(&key, gen_, ver, slot.data());
             }
         }
+    }
+
+    /// About how much memory the records take.
+    pub fn bytes(&self) -> usize {
+        self.inventory.bytes()
+    }
+
+    /// Frees the records one by one, and returns what each took.
+    pub fn into_sizes(self) -> impl Iterator<Item = (Key, usize)> {
+        let slots = self.inventory.into_slots();
+        slots.map(|(key, slot)| (key, SLOT_BYTES + slot.data().len()))
     }
 
     /// Adds to `counts` how many servers of each type the stock has.

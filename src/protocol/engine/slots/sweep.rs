@@ -7,10 +7,17 @@
 //! the table prove it: an owned key whose keepers are all old members, or a record with a confirmed owner that still belongs
 //! here. We skip these without touching their memory; the cache miss is the cost.
 //!
+//! Surplus records go when the barrier is complete. A full member cannot wait for that: it needs their memory for the copies that the
+//! barrier waits for. So it drops a record without an owner earlier, when the first `backups + 1` members have acknowledged it in this
+//! epoch. The home is one of them, so an inquiry misses nothing, and an outage has a witness in this view. It waits until their disks have
+//! the record as well, which the driver tells it.
+//!
 //! Rule: **Sweep** (views).
 //!
 //! [`Sweep`] owns the position of the walk, and the surplus records that it has found. [`Sweeper`] changes slots as `fit` says, and
 //! tells the healing and the blanks what it finds.
+
+use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
@@ -20,6 +27,7 @@ use super::healing::Healing;
 use super::inventory::Inventory;
 use super::prefetch::{PREFETCHED, prefetch, prefetch_keys};
 use super::slot::{Own, Slot, Stamp};
+use crate::protocol::defect::Defect;
 use crate::protocol::engine::context::Context;
 use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::layout::Growth;
@@ -27,6 +35,9 @@ use crate::protocol::types::{Key, KeyRef};
 
 /// How many places one step of a sweep looks at.
 const SWEPT_AT_ONCE: usize = 512;
+
+/// How many surplus records one early drop looks at.
+const SURPLUS_AT_ONCE: usize = 8_192;
 
 /// Ends the server of a key that a leaving node gives up, and takes over its requests.
 pub(super) type GiveUp<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
@@ -43,7 +54,9 @@ pub(super) struct Sweep {
     /// How many places one step looks at.
     at_once: usize,
     /// Records that do not belong here any more: dropped when the barrier is complete.
-    surplus: Vec<Key>,
+    surplus: VecDeque<Key>,
+    /// The surplus records that all their holders had acknowledged at the last early drop.
+    acknowledged: Vec<Key>,
 }
 
 impl Sweep {
@@ -53,7 +66,8 @@ impl Sweep {
             moves: 0,
             growth: None,
             at_once: SWEPT_AT_ONCE,
-            surplus: Vec::new(),
+            surplus: VecDeque::new(),
+            acknowledged: Vec::new(),
         }
     }
 
@@ -75,16 +89,50 @@ impl Sweep {
     }
 
     /// Drops the records that do not belong here, since the barrier is complete.
-    pub(super) fn drop_surplus(&mut self, inventory: &mut Inventory) {
-        for key in std::mem::take(&mut self.surplus) {
-            if matches!(inventory.table().get(&key), Some(Slot::Rec(_))) {
-                inventory.remove(&key);
+    pub(super) fn drop_surplus(&mut self, cx: &Context, inventory: &mut Inventory, retains: bool) {
+        let acknowledged = std::mem::take(&mut self.acknowledged);
+        for key in std::mem::take(&mut self.surplus)
+            .into_iter()
+            .chain(acknowledged)
+        {
+            match inventory.table().get(&key) {
+                Some(Slot::Rec(_)) if retains => {
+                    inventory.remove_and_retain(cx.layout.epoch(), &key)
+                }
+                Some(Slot::Rec(_)) => drop(inventory.remove(&key)),
+                Some(Slot::Own(_)) | None => {}
             }
         }
     }
 
+    /// Drops the surplus records that were acknowledged at the last call, and finds the next ones.
+    pub(super) fn drop_surplus_early(&mut self, cx: &Context, inventory: &mut Inventory) {
+        // A leaver counts on its keepers without acknowledgements.
+        if !cx.layout.is_active(cx.layout.me()) {
+            return;
+        }
+        let is_acknowledged = |inventory: &Inventory, key: &Key| {
+            let rec = inventory.table().get(key).and_then(Slot::as_rec);
+            let skips_acks = cx.planted.has(Defect::SurplusDroppedEarly);
+            rec.is_some_and(|rec| rec.owner.is_none() && (rec.acks.is_none() || skips_acks))
+        };
+        for key in std::mem::take(&mut self.acknowledged) {
+            match is_acknowledged(inventory, &key) {
+                true => drop(inventory.remove(&key)),
+                false => self.surplus.push_back(key),
+            }
+        }
+        let next = self
+            .surplus
+            .drain(..self.surplus.len().min(SURPLUS_AT_ONCE));
+        let others: Vec<Key>;
+        (self.acknowledged, others) = next.partition(|key| is_acknowledged(inventory, key));
+        self.surplus.extend(others);
+    }
+
     /// Wipes what no later step depends on. `surplus` is the only key, if its record does not belong here.
     pub(super) fn forget_history(&mut self, surplus: Option<&Key>) {
+        let surplus = surplus.filter(|_| self.acknowledged.is_empty());
         self.surplus = surplus.into_iter().cloned().collect();
         if !self.is_running() {
             (self.moves, self.growth) = (0, None);
@@ -132,7 +180,8 @@ impl Sweeper<'_> {
             // The stamps wrap around after the last one, so its sweep must replace the stamps of all slots.
             growth: growth.filter(|_| self.inventory.stamp() != Stamp::MAX),
             at_once: self.sweep.at_once,
-            surplus: Vec::new(),
+            surplus: VecDeque::new(),
+            acknowledged: Vec::new(),
         };
         if !self.cx.layout.is_active(self.cx.layout.me()) {
             // Other nodes may own our keys by now, so we give up all of them at once. No client waits for this node.
@@ -214,7 +263,7 @@ impl Sweeper<'_> {
             let (fit, is_surplus) = fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
             self.blanks.note(key, slot);
             if is_surplus {
-                self.sweep.surplus.push(key.clone());
+                self.sweep.surplus.push_back(key.clone());
             }
             match fit {
                 Fit::Settled => {}
@@ -249,7 +298,7 @@ impl Sweeper<'_> {
         if rec.acks.is_some() {
             self.healing.queue(key);
         }
-        self.sweep.surplus.push(key.clone());
+        self.sweep.surplus.push_back(key.clone());
         if let Some(Slot::Own(own)) = self.inventory.insert(key, Slot::Rec(rec)) {
             give_up(key, *own, out);
         }

@@ -49,6 +49,16 @@ impl Bases {
         self.bytes -= before.map_or(0, |(.., state)| state.len());
     }
 
+    /// Drops both versions of a key.
+    pub(crate) fn forget(&mut self, key: &Key) {
+        let Base { acked, sent } = self.of.remove(key).unwrap_or_default();
+        self.bytes -= acked
+            .iter()
+            .chain(&sent)
+            .map(|(.., it)| it.len())
+            .sum::<usize>();
+    }
+
     /// Notes that the peer keeps this version.
     pub(crate) fn keep(&mut self, key: &Key, (gen_, ver): (Epoch, u64)) {
         let is_it = |(of, sent, _): &mut Version| (*of, *sent) == (gen_, ver);

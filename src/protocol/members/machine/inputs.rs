@@ -91,6 +91,7 @@ impl Members {
                     self.facts.on_synced();
                 }
             }
+            Input::OutOfMemory(epoch) => self.facts.is_degraded |= epoch == facts.view.epoch,
             Input::Stop { for_good } => self.stop(false, for_good, out),
             Input::DialRefused { name, addr } => {
                 self.contacts.on_refused_dial(&name);
@@ -129,6 +130,7 @@ impl Members {
                 pong,
                 can_wait,
                 disk,
+                load: _,
             } => {
                 if let Some(pong) = pong {
                     self.pinger().on_pong(from, pong);

@@ -2,6 +2,7 @@
 
 use super::Members;
 use crate::protocol::agreement;
+use crate::protocol::defect::Defect;
 use crate::protocol::lease::Lease;
 use crate::protocol::members::dead::DEAD_MAX;
 use crate::protocol::members::files;
@@ -30,7 +31,9 @@ impl Members {
         let have_all = needs_disks
             .then(|| self.disks.have_all(facts.now, &facts.view))
             .flatten();
-        let joiner = joiner.filter(|it| it.folder.is_none() || have_all.is_some());
+        // Without a barrier there is no base to wait for. The newcomer keeps its previous store until there is one.
+        let may_replace_store = have_all.is_some() || facts.needs_room();
+        let joiner = joiner.filter(|it| it.folder.is_none() || may_replace_store);
         let is_durable = facts.synced && have_all.is_some();
         let recovered = self
             .outages
@@ -50,7 +53,13 @@ impl Members {
         };
         let wish = self.wishes.choose(facts, health, &needs).map(|wish| {
             let mut view = self.losses.judge(facts, health, wish.view, self.note());
+            if facts.synced {
+                view.set_vanished(Vec::new());
+            }
             if let Some(joiner) = joiner.filter(|it| view.contains(&it.id)) {
+                if facts.needs_room() && !facts.planted.has(Defect::NewcomerUnwarned) {
+                    view.set_vanished(self.losses.vanished());
+                }
                 view = self.admit(view, joiner, have_all == Some(true));
             }
             Wish { view, ..wish }

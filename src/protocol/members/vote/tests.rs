@@ -36,6 +36,7 @@ fn who_voted_pongs_nobody_until_the_decision() {
     let mut node = net.sims[0].node.clone();
     let (from, epoch, now) = (member(1, 1).id, node.view().epoch, Millis(net.now));
     let ping = Msg::Ping {
+        load: None,
         disk: None,
         epoch,
         sent: Millis(7),

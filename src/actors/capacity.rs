@@ -1,0 +1,98 @@
+//! The regular work on the load of a whole node: it adds up what the shards count, and gives the result to the memory and the rebalancer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::Instant;
+
+use tokio::task::JoinHandle;
+
+use crate::error::DiskError;
+use crate::protocol::load::NodeLoad;
+use crate::protocol::members::Status;
+use crate::protocol::types::{Kind, NodeId};
+use crate::protocol::view::View;
+use crate::sync::lock;
+
+use super::memory::Counts;
+use super::messages::ToPart;
+use super::rebalancer::Progress;
+use super::shared::Shared;
+use super::sure;
+
+/// The task that drops surplus records, while there is one.
+#[derive(Default)]
+pub(super) struct Capacity(Option<JoinHandle<()>>);
+
+impl Capacity {
+    /// Takes a sample. The shards read its result at their next tick.
+    pub(super) fn tick(&mut self, shared: &Arc<Shared>) {
+        let (me, status) = (shared.me(), shared.info.borrow().status);
+        let mut counts = Counts::default();
+        let mut busy = BTreeMap::<Kind, u64>::new();
+        let (mut moves, mut scans) = (0, (u64::MAX, 0));
+        for part in &shared.parts {
+            let (holdings, actors) = (*lock(&part.holdings), lock(&part.actors));
+            counts.stored += part.stored_bytes.load(Relaxed) as u64;
+            counts.active += part.active_bytes.load(Relaxed) as u64;
+            counts.waiting += part.load.bytes() as u64;
+            counts.records += (holdings.owned + holdings.kept + holdings.loose) as u64;
+            let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
+            counts.largest_state = largest.fold(counts.largest_state, u64::max);
+            for (kind, count) in &actors.busy {
+                *busy.entry(*kind).or_default() += count;
+            }
+            moves += actors.moves;
+            scans = (scans.0.min(actors.scans), scans.1.max(actors.scans));
+        }
+        let memory = shared.memory();
+        memory.sample(&me, counts, status == Status::Syncing);
+        let short = memory.limits().map(|it| it.room.short).unwrap_or_default();
+        let is_available = status == Status::Serving && !shared.drains.load(Acquire);
+        let counted = (busy.into_iter().collect(), Progress { moves, scans });
+        lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
+        let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
+        if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
+        }
+    }
+}
+
+impl Shared {
+    /// What this node reports in a ping.
+    pub(super) fn load(&self) -> NodeLoad {
+        NodeLoad {
+            memory: self.memory().usage(),
+            actors: lock(&self.rebalancer).own().clone(),
+        }
+    }
+
+    /// Takes what a peer has reported.
+    pub(super) fn hear_load(&self, from: &NodeId, load: NodeLoad) {
+        self.memory().hear(from, load.memory);
+        lock(&self.rebalancer).hear(from, load.actors);
+    }
+
+    /// Tells the memory and the rebalancer who the members are.
+    pub(super) fn note_members(&self, view: &View) {
+        self.memory().install(&self.me(), view);
+        lock(&self.rebalancer).install(view, Instant::now());
+    }
+}
+
+/// Lets the shards drop the surplus records that they found last time, once the disks of the new holders have them.
+async fn drop_surplus(shared: Arc<Shared>) {
+    // Unless all members have disks, nothing is durable anyway.
+    if !matches!(sure::check_disks(&shared), Err(DiskError::NoDisk(_))) {
+        let Ok(since) = sure::begin(&shared) else {
+            return;
+        };
+        if sure::wait(&shared, since, shared.config.call_timeout)
+            .await
+            .is_err()
+        {
+            return;
+        }
+    }
+    shared.ask_all_parts(ToPart::DropSurplus).await;
+}

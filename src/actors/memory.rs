@@ -1,0 +1,192 @@
+//! Measures the memory of a node, and admits the writes of its actors. `protocol/memory.rs` has the rule.
+//!
+//! ```text
+//!   resident size, counts of the shards ── each tick ──▶ Memory ◀── pings of the members
+//!                                                          │──▶ admits or refuses a write
+//!                                                          └──▶ Limits, for each shard
+//! ```
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use crate::config::memory::Resident;
+use crate::protocol::PARTS;
+use crate::protocol::engine::Room;
+use crate::protocol::memory::{Gauge, Ledger, NoRoom, Usage};
+use crate::protocol::types::{Key, NodeId};
+use crate::protocol::view::View;
+use crate::sync::lock;
+
+/// What each record may take more for a moment: a table that doubles, and the lists of a new view.
+const RESERVE_PER_RECORD: u64 = 48;
+
+/// So many copies of the largest state may be in buffers at once. They count for at most this percentage of the budget.
+const RESERVE_STATES: (u64, u64) = (12, 15);
+
+/// A call that waits takes up to so many times its size, once it is decoded and its result is encoded.
+const WAITING_FACTOR: u64 = 3;
+
+/// So many bytes of calls may always wait in a shard.
+const WAITING_MIN: usize = 256 * 1024;
+
+/// How much memory a node may take.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    /// None: there is no limit.
+    pub(crate) bytes: Option<u64>,
+    /// Whether the cluster keeps room for a failover.
+    pub(crate) reserves_for_failover: bool,
+    /// Whether only the node's own counts matter, since other nodes of a test share the process.
+    pub(crate) ignores_process: bool,
+}
+
+/// What the shards of a node count, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) stored: u64,
+    pub(super) active: u64,
+    pub(super) waiting: u64,
+    pub(super) largest_state: u64,
+    /// This one is a number of records.
+    pub(super) records: u64,
+}
+
+/// What one shard may take until the next sample.
+#[derive(Clone, Debug)]
+pub(super) struct Limits {
+    pub(super) room: Room,
+    /// The most bytes of active actors.
+    pub(super) active: usize,
+    /// The most bytes of calls that wait.
+    pub(super) waiting: usize,
+}
+
+/// The memory of one node.
+#[derive(Default)]
+pub(crate) struct Memory {
+    state: Mutex<State>,
+    is_degraded: AtomicBool,
+    is_exhausted: AtomicBool,
+    refused: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    budget: Budget,
+    process: Option<Resident>,
+    gauge: Gauge,
+    ledger: Ledger,
+    limits: Option<Limits>,
+}
+
+impl Memory {
+    /// Sets the budget, before the first sample.
+    pub(crate) fn set_budget(&self, budget: Budget) {
+        let mut state = lock(&self.state);
+        state.process = Resident::open().filter(|_| !budget.ignores_process);
+        state.budget = budget;
+    }
+
+    /// The budget in bytes. None if there is no limit.
+    pub(crate) fn budget(&self) -> Option<u64> {
+        lock(&self.state).budget.bytes
+    }
+
+    /// The resident size of the process right now. None if it is not measured.
+    pub(crate) fn resident(&self) -> Option<u64> {
+        lock(&self.state).process.as_ref()?.bytes()
+    }
+
+    /// What is known of all members.
+    pub(crate) fn ledger(&self) -> Ledger {
+        lock(&self.state).ledger.clone()
+    }
+
+    /// The latest sample of this node.
+    pub(crate) fn usage(&self) -> Usage {
+        lock(&self.state).ledger.own()
+    }
+
+    /// How many writes this node has refused for lack of room.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+
+    /// Counts such a write.
+    pub(super) fn count_refusal(&self) {
+        self.refused.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn install(&self, me: &NodeId, view: &View) {
+        lock(&self.state).ledger.install(me, view);
+    }
+
+    pub(super) fn hear(&self, from: &NodeId, usage: Usage) {
+        lock(&self.state).ledger.hear(from, usage);
+    }
+
+    /// Measures the process, and renews the credit of this node and the limits of its shards. `is_syncing`: whether copies are missing.
+    pub(super) fn sample(&self, me: &NodeId, counts: Counts, is_syncing: bool) {
+        let state = &mut *lock(&self.state);
+        let counted = counts.stored + counts.active;
+        let measured = state.process.as_ref().and_then(Resident::bytes);
+        let resident = measured.unwrap_or(counted + counts.waiting);
+        let budget = state.budget.bytes.unwrap_or(u64::MAX);
+        let buffers =
+            (counts.largest_state * RESERVE_STATES.0).min(budget / 100 * RESERVE_STATES.1);
+        state.ledger.sample(Usage {
+            budget,
+            resident,
+            used: state.gauge.sample(resident, counted),
+            active: counts.active,
+            stored: counts.stored,
+            reserve: counts.records * RESERVE_PER_RECORD + buffers,
+            reserves_for_failover: state.budget.reserves_for_failover,
+            ..Usage::default()
+        });
+        let (own, room) = (state.ledger.own(), state.ledger.room(me));
+        let lacks_copies = is_syncing && !room.full.is_empty();
+        self.is_degraded.store(lacks_copies, Relaxed);
+        self.is_exhausted
+            .store(state.ledger.is_exhausted(), Relaxed);
+        let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / PARTS;
+        let waiting = own.hard_room() / WAITING_FACTOR + counts.waiting;
+        state.limits = Some(Limits {
+            room,
+            active: share(own.active_max()),
+            waiting: share(waiting).max(WAITING_MIN),
+        });
+    }
+
+    /// The limits of a shard. None before the first sample.
+    pub(super) fn limits(&self) -> Option<Limits> {
+        lock(&self.state).limits.clone()
+    }
+
+    /// Whether a member refuses copies.
+    pub(super) fn is_refused_anywhere(&self) -> bool {
+        let state = lock(&self.state);
+        state
+            .limits
+            .as_ref()
+            .is_some_and(|it| !it.room.refusing.is_empty())
+    }
+
+    /// Whether copies are missing while a member is full. Any write may then need room for a whole copy.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.is_degraded.load(Relaxed)
+    }
+
+    /// Whether a member has no room even for the dedup windows to grow.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_exhausted.load(Relaxed)
+    }
+
+    /// Takes the credit for a write by which the copies of `key` grow.
+    ///
+    /// # Errors
+    /// The write must be refused.
+    pub(super) fn admit(&self, key: &Key, bytes: usize) -> Result<(), NoRoom> {
+        lock(&self.state).ledger.admit(key, bytes as u64)
+    }
+}

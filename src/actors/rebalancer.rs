@@ -1,0 +1,282 @@
+//! Decides when a node moves actors, and how many may go to each member. `protocol/balance.rs` has the rule, and each shard picks the
+//! actors: see [`mover`](super::mover).
+//!
+//! Actors move only while all members agree: each reports in its pings whether it has seen the same members for long enough. An
+//! operator's request travels in the pings, too, and ends when all members have answered it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use crate::clock;
+use crate::protocol::balance::{self, Affinity, Caller};
+use crate::protocol::load::Activity;
+use crate::protocol::ring::Issuer;
+use crate::protocol::types::{Kind, Member, NodeId};
+use crate::protocol::view::View;
+
+/// After a member has gone, the wait is so many times longer: it may be about to return.
+const ABSENCE_FACTOR: u32 = 10;
+
+/// How often the quotas are computed. The reports of the last moves have arrived by then.
+const PLAN_EVERY: Duration = Duration::from_millis(600);
+
+/// A node answers a request when it has looked at all actors and has moved none for this long. That covers two plans.
+const QUIET: Duration = Duration::from_millis(1_500);
+
+/// The rebalancer of one node.
+#[derive(Debug)]
+pub(crate) struct Rebalancer {
+    /// For how long the members must be the same. None: actors move only on request.
+    after: Option<Duration>,
+    /// The active members.
+    members: Vec<Member>,
+    /// When the members changed last, and whether none of them was new.
+    changed: (Instant, bool),
+    shares_load: bool,
+    own: Activity,
+    peers: BTreeMap<NodeId, Activity>,
+    /// How many callers of this node wait for a result.
+    askers: usize,
+    request: Option<Request>,
+    plan: Option<Plan>,
+    /// The actor types whose load is being evened.
+    uneven: BTreeSet<Kind>,
+}
+
+/// The request of an operator that this node works on.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    number: u64,
+    /// What the shards had done when the request came, or when an actor moved last; and when that was.
+    quiet_since: (Progress, Instant),
+}
+
+/// What may move now.
+#[derive(Debug)]
+struct Plan {
+    made: Instant,
+    /// The other members that have memory for actors.
+    targets: Vec<Member>,
+    quotas: Vec<(Kind, NodeId, u64)>,
+}
+
+/// What the shards of a node have done so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    pub(super) moves: u64,
+    /// How often each of them has looked at all its actors, at least and at most.
+    pub(super) scans: (u64, u64),
+}
+
+/// How far a request is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Answer {
+    /// A member runs a release that cannot move actors.
+    OlderRelease,
+    /// A member does not serve with all copies in place, is leaving, or has not reported yet.
+    Unavailable,
+    UnderWay,
+    Done,
+}
+
+impl Rebalancer {
+    pub(crate) fn new(after: Option<Duration>, release: &str) -> Self {
+        let release = format!("{release} {}", env!("CARGO_PKG_VERSION"));
+        Self {
+            after,
+            members: Vec::new(),
+            changed: (Instant::now(), false),
+            shares_load: true,
+            own: Activity {
+                release: xxhash_rust::xxh3::xxh3_64(release.as_bytes()),
+                ..Activity::default()
+            },
+            peers: BTreeMap::new(),
+            askers: 0,
+            request: None,
+            plan: None,
+            uneven: BTreeSet::new(),
+        }
+    }
+
+    /// Takes a view. One with the same active members changes nothing.
+    pub(super) fn install(&mut self, view: &View, now: Instant) {
+        let active = view.members.iter().filter(|it| view.is_active(&it.id));
+        let members: Vec<Member> = active.cloned().collect();
+        self.shares_load = view.shares_load();
+        if members != self.members {
+            self.changed = (now, members.iter().all(|it| self.members.contains(it)));
+            (self.members, self.plan, self.own.is_stable) = (members, None, false);
+            self.peers.retain(|id, _| view.is_active(id));
+        }
+    }
+
+    /// Takes the report of a peer.
+    pub(super) fn hear(&mut self, from: &NodeId, activity: Activity) {
+        if self.members.iter().any(|it| it.id == *from) {
+            self.peers.insert(from.clone(), activity);
+        }
+    }
+
+    /// What this node reports.
+    pub(crate) fn own(&self) -> &Activity {
+        &self.own
+    }
+
+    /// Takes what the shards count, and plans the next moves. `short` are the members that are short of memory.
+    pub(super) fn tick(
+        &mut self,
+        (me, now): (&NodeId, Instant),
+        is_available: bool,
+        (busy, progress): (Vec<(Kind, u64)>, Progress),
+        short: &[NodeId],
+    ) {
+        let (changed_at, has_shrunk) = self.changed;
+        let wait = self
+            .after
+            .map(|it| it.saturating_mul(if has_shrunk { ABSENCE_FACTOR } else { 1 }));
+        self.own.is_stable = wait.is_some_and(|wait| now - changed_at >= wait);
+        (self.own.is_available, self.own.busy, self.own.moves) =
+            (is_available, busy, progress.moves);
+        self.follow_request(now, progress);
+        let is_calm = self
+            .all()
+            .all(|it| it.is_stable && it.release == self.own.release);
+        if !self.is_available() || !(is_calm || self.request.is_some()) {
+            self.plan = None;
+        } else if self
+            .plan
+            .as_ref()
+            .is_none_or(|it| now - it.made >= PLAN_EVERY)
+        {
+            self.plan = Some(self.make_plan(me, now, short));
+        }
+    }
+
+    /// Whether actors may move now, and if so, whether an operator waits for that.
+    pub(super) fn urgency(&self) -> Option<bool> {
+        self.plan.as_ref().map(|_| self.request.is_some())
+    }
+
+    /// The member to which an actor of the shard `part` should move. A move for balance uses up a quota.
+    pub(super) fn target(&mut self, part: u16, kind: Kind, affinity: Affinity) -> Option<NodeId> {
+        let plan = self.plan.as_mut()?;
+        if let Affinity::To(caller) = affinity {
+            let is_caller =
+                |it: &&Member| Caller::of(Some(Issuer::new(&it.id, part).issue())) == caller;
+            let host = plan
+                .targets
+                .iter()
+                .find(is_caller)
+                .filter(|it| it.hosts.has(kind));
+            // If its caller cannot have the actor, any member is as near as this one.
+            if let Some(host) = host {
+                return Some(host.id.clone());
+            }
+        }
+        let of_kind = plan
+            .quotas
+            .iter_mut()
+            .filter(|(it, _, quota)| *it == kind && *quota > 0);
+        let (_, to, quota) = of_kind.max_by_key(|(.., quota)| *quota)?;
+        *quota -= 1;
+        Some(to.clone())
+    }
+
+    /// Begins a request of an operator, and returns its number. The caller must [end](Self::end_request) it.
+    pub(crate) fn begin_request(&mut self) -> u64 {
+        let latest = self.all().map(|it| it.asks.max(it.answers)).max();
+        self.askers += 1;
+        self.own.asks = clock::now_ms().max(latest.unwrap_or(0).saturating_add(1));
+        self.own.asks
+    }
+
+    pub(crate) fn end_request(&mut self) {
+        self.askers -= 1;
+        if self.askers == 0 {
+            self.own.asks = 0;
+        }
+    }
+
+    /// How far the request of that number is.
+    pub(crate) fn answer(&self, number: u64) -> Answer {
+        if !self.shares_load {
+            Answer::OlderRelease
+        } else if !self.is_available() {
+            Answer::Unavailable
+        } else if self.all().all(|it| it.answers >= number) {
+            Answer::Done
+        } else {
+            Answer::UnderWay
+        }
+    }
+
+    /// How many actors each peer has moved so far, and this node, which has no id here.
+    pub(crate) fn moves(&self) -> BTreeMap<Option<NodeId>, u64> {
+        let peers = self
+            .peers
+            .iter()
+            .map(|(id, it)| (Some(id.clone()), it.moves));
+        peers.chain([(None, self.own.moves)]).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Activity> {
+        self.peers.values().chain([&self.own])
+    }
+
+    fn is_available(&self) -> bool {
+        let have_reported = self.shares_load && self.peers.len() + 1 >= self.members.len();
+        have_reported && self.all().all(|it| it.is_available)
+    }
+
+    /// Answers the latest request of any member while nothing is left to move here.
+    fn follow_request(&mut self, now: Instant, progress: Progress) {
+        let number = self.all().map(|it| it.asks).max().filter(|it| *it > 0);
+        let is_same =
+            |it: &Request| Some(it.number) == number && it.quiet_since.0.moves == progress.moves;
+        let known = self.request.filter(is_same).filter(|_| self.plan.is_some());
+        let quiet_since = known.map_or((progress, now), |it| it.quiet_since);
+        self.request = number.map(|number| Request {
+            number,
+            quiet_since,
+        });
+        // The scan that was under way may have passed some actors already.
+        let is_done = progress.scans.0 >= quiet_since.0.scans.1 + 2 && now - quiet_since.1 >= QUIET;
+        self.own.answers = number.filter(|_| is_done).unwrap_or(0);
+    }
+
+    fn make_plan(&mut self, me: &NodeId, now: Instant, short: &[NodeId]) -> Plan {
+        let members = || self.members.iter().filter(|it| !short.contains(&it.id));
+        let (mut quotas, mut uneven) = (Vec::new(), BTreeSet::new());
+        for &(kind, _) in &self.own.busy {
+            let hosts = members().filter(|it| it.hosts.has(kind));
+            let hosts: Vec<&NodeId> = hosts.map(|it| &it.id).collect();
+            let count = |id: &&NodeId| {
+                let busy = &self.peers.get(id).unwrap_or(&self.own).busy;
+                busy.iter().find(|(it, _)| *it == kind).map_or(0, |it| it.1)
+            };
+            let counts: Vec<u64> = hosts.iter().map(count).collect();
+            let is_under_way = self.uneven.contains(&kind) || self.request.is_some();
+            if let Some(at) = hosts.iter().position(|id| *id == me)
+                && balance::is_uneven(&counts, is_under_way)
+            {
+                uneven.insert(kind);
+                // Half, since the counts of the others are a moment old.
+                let transfers = hosts.iter().zip(balance::transfers(&counts, at));
+                quotas
+                    .extend(transfers.map(|(to, count)| (kind, (*to).clone(), count.div_ceil(2))));
+            }
+        }
+        let targets = members().filter(|it| it.id != *me).cloned().collect();
+        self.uneven = uneven;
+        Plan {
+            made: now,
+            targets,
+            quotas,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "rebalancer_tests.rs"]
+mod tests;

@@ -1,0 +1,53 @@
+//! Finds the largest state of each actor type in one shard. A write of this node counts at once. Copies and states that have shrunk count
+//! when a slow walk through the table has passed them.
+
+use crate::protocol::engine::Engine;
+use crate::protocol::snapshot;
+use crate::protocol::types::Kind;
+
+/// How many places of the table the walk looks at in a tick.
+const WALKED_AT_A_TICK: usize = 128;
+
+/// The sizes that one shard has seen.
+#[derive(Default)]
+pub(super) struct Sizes {
+    /// For each type: the largest state in this walk, and in the walk before. There are few types.
+    largest: Vec<(Kind, usize, usize)>,
+    next: usize,
+}
+
+impl Sizes {
+    /// Notes the state in an encoded snapshot.
+    #[inline]
+    pub(super) fn note(&mut self, kind: Kind, snapshot: &[u8]) {
+        let bytes = || snapshot::state(snapshot).map_or(0, <[u8]>::len);
+        match self.largest.iter_mut().find(|(it, ..)| *it == kind) {
+            Some((_, largest, _)) if snapshot.len() > *largest => *largest = bytes().max(*largest),
+            Some(_) => {}
+            None => self.largest.push((kind, bytes(), 0)),
+        }
+    }
+
+    /// Goes on with the walk. Only the types that `is_hosted` count, since only they have names here and their number is bounded.
+    pub(super) fn tick(&mut self, engine: &Engine, is_hosted: impl Fn(Kind) -> bool) {
+        let end = engine.places().min(self.next + WALKED_AT_A_TICK);
+        for (kind, snapshot) in (self.next..end).filter_map(|it| engine.snapshot_at(it)) {
+            if is_hosted(kind) {
+                self.note(kind, snapshot);
+            }
+        }
+        self.next = end;
+        if end == engine.places() {
+            self.next = 0;
+            for (_, now, before) in &mut self.largest {
+                *before = std::mem::take(now);
+            }
+        }
+    }
+
+    /// The largest state of each type, in bytes.
+    pub(super) fn largest(&self) -> impl Iterator<Item = (Kind, usize)> {
+        let all = self.largest.iter();
+        all.map(|(kind, now, before)| (*kind, *now.max(before)))
+    }
+}

@@ -1,0 +1,92 @@
+//! The causes of the alarms about memory and the other limits of a node. Each function says what is the case, and what to do.
+
+use crate::actors::shared::Shared;
+use crate::config::memory::Mib;
+use crate::encoding::VALUE_BYTES_MAX;
+use crate::protocol::PARTS;
+use crate::protocol::memory::{GROW, PASSIVATE};
+use crate::sync::lock;
+
+/// From this percentage of a limit on, its alarm rises.
+const NEAR: u64 = 80;
+
+/// The same for the size of a state.
+const STATE_NEAR: usize = VALUE_BYTES_MAX / 4 * 3;
+
+const ADVICE: &str = "add a node, give the nodes more memory (--memory-max), or delete actors";
+
+pub(super) fn memory_high(shared: &Shared) -> Option<String> {
+    let usage = shared.memory().usage();
+    (usage.budget > 0 && usage.fixed() >= usage.mark(PASSIVATE)).then(|| {
+        let (fixed, budget) = (Mib(usage.fixed()), Mib(usage.budget));
+        format!("this node needs {fixed} of its {budget} without its active actors, and at {GROW} % no state can grow; {ADVICE}")
+    })
+}
+
+pub(super) fn memory_full(shared: &Shared) -> Option<String> {
+    let usage = shared.memory().usage();
+    usage.is_full().then(|| {
+        let budget = Mib(usage.budget);
+        format!("the {budget} of this node are full: writes that create or grow a state on it are refused, and all other calls go on; {ADVICE}")
+    })
+}
+
+pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
+    let ledger = shared.memory().ledger();
+    let usage = ledger.own();
+    ledger.lacks_failover_room(&usage).then(|| {
+        let (needed, budget) = (Mib(ledger.after_failover(&usage)), Mib(usage.budget));
+        let effect = match ledger.reserves_for_failover() {
+            true => "so writes that create or grow a state are refused",
+            false => "so some actors may then lack a backup and be read-only",
+        };
+        format!("after the loss of another node this one would need {needed}, about {GROW} % of its {budget} or more, {effect}; {ADVICE}")
+    })
+}
+
+/// The members that have no memory for the missing copies, if there are any.
+pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
+    let ledger = shared.memory().ledger();
+    let peers = ledger.peers().map(|(id, usage)| (&id.name, usage));
+    let all = peers.chain([(&shared.name, ledger.own())]);
+    let refusing = all.filter(|(_, usage)| usage.refuses_copies);
+    let mut names: Vec<&str> = refusing.map(|(name, _)| name.as_str()).collect();
+    names.sort_unstable();
+    (!names.is_empty()).then(|| {
+        format!("there is no memory for all copies on {}: actors without a backup can only be read or deleted, and one more lost node would lose them; stop no node, and add one", names.join(", "))
+    })
+}
+
+pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
+    let holdings = shared.parts.iter().map(|part| *lock(&part.holdings));
+    let counts: Vec<usize> = holdings.map(|it| it.owned + it.kept + it.loose).collect();
+    // Each shard has its share of the limit.
+    let (fullest, max) = (counts.iter().max()? * PARTS, shared.config.actors_max);
+    is_near(fullest as u64, max as u64).then(|| {
+        let count: usize = counts.iter().sum();
+        format!("this node has {count} actors and backups, and near {max} it refuses new ones; add a node, delete actors, or raise the limit (--players-max)")
+    })
+}
+
+pub(super) fn disk_near_limit(shared: &Shared) -> Option<String> {
+    let writer = shared.writer()?;
+    is_near(writer.bytes(), writer.bytes_max()).then(|| {
+        let (bytes, max) = (Mib(writer.bytes()), Mib(writer.bytes_max()));
+        format!("the store of this node takes {bytes}, and at {max} the node goes on without it; raise the limit (--disk-max), or add a node")
+    })
+}
+
+pub(super) fn state_near_limit(shared: &Shared) -> Option<String> {
+    let states = shared.largest_states().into_iter();
+    let largest = states
+        .max_by_key(|it| it.bytes)
+        .filter(|it| it.bytes > STATE_NEAR as u64)?;
+    Some(format!(
+        "a state of the type '{}' has {} bytes, and a call that takes it beyond {VALUE_BYTES_MAX} fails; spread it over several actors",
+        largest.server_type, largest.bytes
+    ))
+}
+
+fn is_near(count: u64, max: u64) -> bool {
+    count > 0 && u128::from(count) * 100 >= u128::from(max) * u128::from(NEAR)
+}

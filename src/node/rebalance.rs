@@ -1,0 +1,92 @@
+//! Moves actors on request, and waits for the result.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::actors::rebalancer::Answer;
+use crate::actors::shared::Shared;
+use crate::sync::lock;
+
+use super::Node;
+
+/// How long a request waits for its result.
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long it waits for a cluster in which no actor can move.
+const UNAVAILABLE_MAX: Duration = Duration::from_secs(15);
+
+/// How often it looks at the reports of the members.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// The result of [`Node::rebalance`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rebalanced {
+    /// How many actors have moved, on all members together.
+    pub moved: u64,
+}
+
+/// Why [`Node::rebalance`] has not finished. No state has changed, and the actors that have moved stay where they are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RebalanceError {
+    /// A member runs 0.2.8 or earlier.
+    #[error("no actor has moved: a member runs a release before 0.2.9; upgrade it, and ask again")]
+    OlderRelease,
+    /// A member does not serve, is leaving, or lacks copies.
+    #[error(
+        "actors move only while all members serve and all copies are in place; see 'status', and ask again after 'wait_safe'"
+    )]
+    Unavailable,
+    /// Actors were still moving after five minutes.
+    #[error("actors were still moving after five minutes; ask again to move the rest")]
+    TimedOut,
+}
+
+/// Ends a request when it is dropped, also if its caller gives up.
+struct Asking<'a>(&'a Shared);
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.rebalancer).end_request();
+    }
+}
+
+impl Node {
+    /// Moves actors now, on all members, and waits until none is left to move: see [placement](crate::guide::placement).
+    ///
+    /// It waits neither for a stable membership nor for sustained traffic, and works although automatic
+    /// [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes two seconds at least, and five minutes at most.
+    ///
+    /// # Errors
+    /// See [`RebalanceError`].
+    pub async fn rebalance(&self) -> Result<Rebalanced, RebalanceError> {
+        let rebalancer = &self.shared.rebalancer;
+        if self.shared.net().is_none() {
+            return Ok(Rebalanced { moved: 0 });
+        }
+        let number = lock(rebalancer).begin_request();
+        let _asking = Asking(&self.shared);
+        let (began, before) = (Instant::now(), lock(rebalancer).moves());
+        let mut available_at = began;
+        loop {
+            let answer = lock(rebalancer).answer(number);
+            match answer {
+                Answer::OlderRelease => return Err(RebalanceError::OlderRelease),
+                Answer::Done => break,
+                _ if self.is_leaving() || available_at.elapsed() > UNAVAILABLE_MAX => {
+                    return Err(RebalanceError::Unavailable);
+                }
+                _ if began.elapsed() > TIMEOUT => return Err(RebalanceError::TimedOut),
+                Answer::UnderWay => available_at = Instant::now(),
+                Answer::Unavailable => {}
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        let after = lock(rebalancer).moves();
+        let since = |(id, moves): (_, &u64)| moves.saturating_sub(*before.get(id).unwrap_or(&0));
+        let moved = after.iter().map(since).fold(0, u64::saturating_add);
+        Ok(Rebalanced { moved })
+    }
+}

@@ -1,0 +1,226 @@
+//! Decides which actors move, and where to. `engine/moves.rs` carries a move out.
+//!
+//! Rule: **Rebalancing** (placement).
+//!
+//! - *Locality outranks balance.* An actor that is nearly always called through one node belongs there. Only an actor with mixed
+//!   callers moves to even the load.
+//! - *Only sustained traffic counts.* The callers of an actor must show the same pattern for [`SUSTAINED_TICKS`]. A moved actor begins
+//!   without a history, so it stays at least that long.
+//! - *The members agree without a coordinator.* Each one computes the same [`transfers`] from the counts that all report, and carries out
+//!   its own. A band around the mean keeps noise from moving anything.
+//!
+//! This file has no state but the values that it defines.
+
+use super::part::TICK_MS;
+use super::types::RequestId;
+
+/// For how long the callers of an actor must show one pattern before the actor moves.
+pub const SUSTAINED_TICKS: u32 = (10_000 / TICK_MS) as u32;
+
+/// An actor is busy for this long after a call.
+pub const BUSY_TICKS: u32 = (30_000 / TICK_MS) as u32;
+
+/// A call through another node costs the leading node so many points. So its score grows while it makes more than 8 of 9 calls.
+const PENALTY: u8 = 8;
+
+/// From this score on, an actor does not move for balance.
+const LEANS: u8 = 4;
+
+/// From this score on, an actor moves to its caller. Two nodes with random calls reach it once in a million calls.
+const FOLLOWS: u8 = 20;
+
+/// The highest score. A new caller takes the lead after four calls.
+const SCORE_MAX: u8 = 32;
+
+/// Fewer calls do not show that the callers are mixed.
+const MIXED_CALLS_MIN: u16 = 8;
+
+/// Rebalancing begins when a member is further from its share than this percentage, and ends when all are within the second one.
+const BAND: (u64, u64) = (10, 2);
+
+/// The node through which a call came.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Caller(u32);
+
+impl Caller {
+    /// The node of the actor.
+    pub const LOCAL: Self = Self(0);
+
+    /// The caller of a request with this id. Only a forwarded request has one.
+    pub fn of(id: Option<RequestId>) -> Self {
+        // An issuer has 28 bits.
+        id.map_or(Self::LOCAL, |id| Self(id.issuer() as u32 + 1))
+    }
+}
+
+/// The recent callers of one actor, in one word. It is the majority vote of Boyer and Moore, with a higher price for dissent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Callers {
+    leader: Caller,
+    score: u8,
+    has_dissent: bool,
+    /// How many calls there were. After the highest count it goes on from [`MIXED_CALLS_MIN`].
+    calls: u16,
+}
+
+/// The pattern of the callers of an actor.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Pattern {
+    /// The actor had too few calls.
+    Unknown,
+    /// The calls come through several nodes, or from timers.
+    Mixed,
+    /// Most calls come through this node.
+    Leans(Caller),
+}
+
+impl Callers {
+    /// Counts a call. That of a timer has no caller.
+    #[must_use]
+    pub fn after(mut self, caller: Option<Caller>) -> Self {
+        self.calls = self.calls.checked_add(1).unwrap_or(MIXED_CALLS_MIN);
+        match caller {
+            None => {}
+            Some(caller) if caller == self.leader => self.score = SCORE_MAX.min(self.score + 1),
+            Some(_) if self.score > PENALTY => self.score -= PENALTY,
+            Some(caller) => {
+                self.has_dissent |= self.score > 0;
+                (self.leader, self.score) = (caller, 1);
+            }
+        }
+        self
+    }
+
+    fn pattern(self, is_urgent: bool) -> Pattern {
+        let has_no_leader = self.has_dissent || self.score == 0;
+        match self.score {
+            LEANS.. => Pattern::Leans(self.leader),
+            _ if self.has_dissent && is_urgent => Pattern::Mixed,
+            _ if has_no_leader && self.calls >= MIXED_CALLS_MIN => Pattern::Mixed,
+            _ => Pattern::Unknown,
+        }
+    }
+}
+
+impl From<Callers> for u64 {
+    fn from(it: Callers) -> Self {
+        let rest = u32::from(it.calls) << 16 | u32::from(it.has_dissent) << 8 | u32::from(it.score);
+        u64::from(it.leader.0) << 32 | u64::from(rest)
+    }
+}
+
+impl From<u64> for Callers {
+    fn from(bits: u64) -> Self {
+        Self {
+            leader: Caller((bits >> 32) as u32),
+            calls: (bits >> 16) as u16,
+            has_dissent: bits >> 8 & 1 == 1,
+            score: bits as u8,
+        }
+    }
+}
+
+/// Where an actor should live.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Affinity {
+    /// It stays where it is.
+    Here,
+    /// It may move for balance.
+    Anywhere,
+    /// It should move to this node.
+    To(Caller),
+}
+
+/// What the regular looks at one actor have seen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct History {
+    callers: Callers,
+    /// The tick of the last look that found new calls.
+    called_at: u32,
+    /// The tick of the first look that found the present pattern.
+    since: u32,
+}
+
+impl History {
+    /// The history of an actor that is activated now.
+    pub fn new(tick: u32) -> Self {
+        Self {
+            callers: Callers::default(),
+            called_at: tick,
+            since: tick,
+        }
+    }
+
+    /// Takes a look at the callers.
+    pub fn look(&mut self, callers: Callers, tick: u32) {
+        if callers == self.callers {
+            return;
+        }
+        if !self.is_busy(tick) || callers.pattern(false) != self.callers.pattern(false) {
+            self.since = tick;
+        }
+        (self.callers, self.called_at) = (callers, tick);
+    }
+
+    /// Whether the actor was called or activated recently.
+    pub fn is_busy(&self, tick: u32) -> bool {
+        tick.wrapping_sub(self.called_at) <= BUSY_TICKS
+    }
+
+    /// Where the actor should live. An operator's request is urgent, and does not wait until the traffic is sustained.
+    pub fn affinity(&self, tick: u32, is_urgent: bool) -> Affinity {
+        let is_sustained = self.called_at.wrapping_sub(self.since) >= SUSTAINED_TICKS;
+        if !self.is_busy(tick) || !(is_sustained || is_urgent) {
+            return Affinity::Here;
+        }
+        match self.callers.pattern(is_urgent) {
+            Pattern::Mixed => Affinity::Anywhere,
+            Pattern::Leans(caller) if caller != Caller::LOCAL && self.callers.score >= FOLLOWS => {
+                Affinity::To(caller)
+            }
+            Pattern::Leans(_) | Pattern::Unknown => Affinity::Here,
+        }
+    }
+}
+
+/// Whether members with these counts of busy actors should rebalance. `is_under_way`: whether they should before.
+pub fn is_uneven(counts: &[u64], is_under_way: bool) -> bool {
+    let (total, members) = (sum(counts), counts.len() as u128);
+    let band = u128::from(if is_under_way { BAND.1 } else { BAND.0 });
+    // A member may always be less than one actor away from the mean.
+    let is_off = |count: &u64| {
+        let off = (u128::from(*count) * members).abs_diff(total);
+        off >= members && off * 100 > total * band
+    };
+    counts.iter().any(is_off)
+}
+
+/// How many actors the member at the position `from` should give to each member, so that all have their share.
+pub fn transfers(counts: &[u64], from: usize) -> Vec<u64> {
+    let (total, members) = (sum(counts), counts.len().max(1) as u128);
+    // The members that have most keep the remainder.
+    let share = |at: usize| {
+        let is_ahead = |other: &usize| (counts[*other], *other) > (counts[at], at);
+        let rank = (0..counts.len()).filter(is_ahead).count() as u128;
+        (total / members + u128::from(rank < total % members)) as u64
+    };
+    let surplus = |at: usize| counts[at].saturating_sub(share(at));
+    // The surpluses fill the deficits, both in the order of the members.
+    let mut others = (0..from).map(surplus).fold(0, u64::saturating_add);
+    let mut own = surplus(from);
+    let give = |to: usize| {
+        let deficit = share(to).saturating_sub(counts[to]);
+        let filled = deficit.min(others);
+        let given = own.min(deficit - filled);
+        (others, own) = (others - filled, own - given);
+        given
+    };
+    (0..counts.len()).map(give).collect()
+}
+
+fn sum(counts: &[u64]) -> u128 {
+    counts.iter().copied().map(u128::from).sum()
+}
+
+#[cfg(test)]
+mod tests;

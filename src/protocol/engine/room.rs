@@ -1,0 +1,93 @@
+//! What a shard does when members run out of memory. `protocol/memory.rs` decides who does.
+//!
+//! Rule: **Full members** (memory).
+//!
+//! - *A keeper refuses what does not fit.* It does not acknowledge the copy, as if the copy were lost. So the barrier stays incomplete, a
+//!   further loss is reported as a possible loss, and no copy is dropped for it. The cluster is *degraded*.
+//! - *A home refuses a new key* if a member that would store it is full, and leaves no record behind.
+//! - *A member that is short of memory activates only the keys whose first host it is.* That member has the record already.
+//! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies. It needs
+//!   so many copies that their loss, together with the members that are lost already, would be reported as a possible loss. So a version
+//!   that a client has read never vanishes silently. The members forget a loss only when a barrier is complete, and none can complete
+//!   before the owner is done. A write still waits for all keepers.
+//! - *A full member drops its surplus records before the barrier*, or a new member would not help: see `slots/sweep.rs`.
+//!
+//! [`Room`] is the driver's latest word. [`Lost`] owns the members that were lost since this node was last done.
+
+use super::layout::Layout;
+use crate::protocol::site::{self, Site};
+use crate::protocol::types::{Key, NodeId};
+use crate::protocol::view::View;
+
+/// Which members lack memory, and how much this shard may still take. The default sets no limit.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Room {
+    /// The members that passivate actors to save memory.
+    pub short: Vec<NodeId>,
+    /// The members on which no state may grow.
+    pub full: Vec<NodeId>,
+    /// The members that take no copy of a key that is new to them.
+    pub refusing: Vec<NodeId>,
+    /// How many more bytes the copies of keys that are new here may take. The last one may exceed that.
+    pub for_copies: Option<usize>,
+    /// The same for later versions of the records that are here, for tombstones, and for the reports of an inquiry.
+    pub for_updates: Option<usize>,
+}
+
+impl Room {
+    /// Turns both amounts into limits for the bytes of a shard that has `bytes` now.
+    pub(super) fn above(mut self, bytes: usize) -> Self {
+        let limit = |room: usize| bytes.saturating_add(room);
+        (self.for_copies, self.for_updates) =
+            (self.for_copies.map(limit), self.for_updates.map(limit));
+        self
+    }
+
+    /// Whether a shard with `bytes` takes one more copy. Only valid [`above`](Self::above) its bytes.
+    pub(super) fn takes(&self, me: &NodeId, bytes: usize, is_new_key: bool) -> bool {
+        match is_new_key {
+            true => self.for_copies.is_none_or(|max| bytes < max) && !self.refusing.contains(me),
+            false => self.for_updates.is_none_or(|max| bytes < max),
+        }
+    }
+
+    /// Whether `key` cannot be created, since a member that would store it is full.
+    pub(super) fn is_full_for(&self, layout: &Layout, key: &Key) -> bool {
+        !self.full.is_empty() && layout.top(key).any(|id| self.full.contains(id))
+    }
+}
+
+/// The members that were lost since this node last said that its copies are in place.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Lost(Vec<(NodeId, Option<Site>)>);
+
+impl Lost {
+    /// Notes the losses between two views, as `members/copies.rs` does. `is_restored`: whether `view` goes on from the disks.
+    pub(super) fn install(&mut self, before: &View, view: &View, is_restored: bool) {
+        if let Some(restored) = view.restored().filter(|_| is_restored) {
+            self.0 = Vec::from_iter(restored.missing.iter().map(|id| (id.clone(), None)));
+        } else if before.cluster != view.cluster {
+            self.0 = view.vanished().to_vec();
+        } else {
+            let members = before.members.iter();
+            let gone = members.filter(|it| before.is_active(&it.id) && !view.contains(&it.id));
+            self.0.extend(gone.map(|it| (it.id.clone(), it.site)));
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Whether the members would report a possible loss if `holders` were lost, too.
+    pub(super) fn would_report(&self, layout: &Layout, holders: &[&NodeId]) -> bool {
+        let members = layout.view().members.iter().map(|it| (&it.id, it.site));
+        let lost = || self.0.iter().map(|(_, site)| *site);
+        let held = members.clone().filter(|(id, _)| holders.contains(id));
+        let gone: Option<Vec<Site>> = held.map(|(_, site)| site).chain(lost()).collect();
+        let all: Option<Vec<Site>> = members.map(|(_, site)| site).chain(lost()).collect();
+        let sites = gone.zip(all);
+        self.0.len() + holders.len() > layout.backups()
+            && !sites.is_some_and(|(gone, all)| site::stands(layout.backups(), &gone, &all))
+    }
+}

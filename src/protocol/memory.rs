@@ -1,0 +1,322 @@
+//! Turns the memory that each member uses into what the cluster may still store.
+//!
+//! ```text
+//!   share of the budget   70 %           80 %                      87 %                       95 %
+//!   ───────────────────────┼──────────────┼─────────────────────────┼──────────────────────────┼──▶
+//!                      passivation   states do not grow   no new copies after a failover   nothing grows
+//! ```
+//!
+//! Rule: **Admission control** (memory).
+//!
+//! The owner refuses a write before it commits it, so a refused write is on no keeper. For that it needs to know the room of the keepers.
+//! Each member reports its [`Usage`] in its pings, and each report is a credit for growth, as in credit-based flow control. The credits
+//! of all members add up to half of the room, since reports are late. A member that sends no report runs an older release, and sets no
+//! limit.
+//!
+//! [`Ledger`] owns the credits. `engine/room.rs` has what a shard does about a full member.
+
+use serde::{Deserialize, Serialize};
+
+use super::PARTS;
+use super::engine::Room;
+use super::placement::Placement;
+use super::types::{Key, NodeId};
+use super::view::View;
+
+/// Above this percentage of its budget, a node passivates actors.
+pub const PASSIVATE: u64 = 70;
+
+/// Above this percentage without the active actors, no state may grow.
+pub const GROW: u64 = 80;
+
+/// Above this percentage without the active actors, a node takes no copy of a key that is new to it.
+const COPY: u64 = 87;
+
+/// Above this percentage, nothing may grow. The rest is for what the allocator and the kernel take between two samples.
+const HARD: u64 = 95;
+
+/// Active actors may always take this percentage, so that a full node still serves.
+const ACTIVE_MIN: u64 = 3;
+
+/// With less room than this percentage, a member counts as full.
+const TIGHT: u64 = 1;
+
+/// A node that has refused copies takes them again when this percentage is free. So it does not change its mind with each buffer.
+const RESUME: u64 = 3;
+
+/// The memory of one member at one moment, in bytes.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct Usage {
+    /// The number of the sample. Each sample gives one credit.
+    pub sample: u64,
+    /// What the process may take.
+    pub budget: u64,
+    /// What the process takes, the free memory of its allocator included.
+    pub resident: u64,
+    /// The same without the memory that the allocator will reuse: see [`Gauge`].
+    pub used: u64,
+    /// What passivation would free.
+    pub active: u64,
+    /// What the records take, owned or copied.
+    pub stored: u64,
+    /// What a change of the view may take for a moment.
+    pub reserve: u64,
+    /// Whether the member takes no copy of a key that is new to it.
+    pub refuses_copies: bool,
+    /// Whether the member wants the cluster to keep room for a failover.
+    pub reserves_for_failover: bool,
+}
+
+impl Usage {
+    /// What passivation cannot free.
+    pub fn fixed(&self) -> u64 {
+        let fixed = self.used.saturating_sub(self.active);
+        fixed.saturating_add(self.reserve)
+    }
+
+    /// That percentage of the budget.
+    pub fn mark(&self, percent: u64) -> u64 {
+        self.budget / 100 * percent
+    }
+
+    /// What the active actors may take.
+    pub fn active_max(&self) -> u64 {
+        let room = self.mark(PASSIVATE).saturating_sub(self.fixed());
+        room.max(self.mark(ACTIVE_MIN))
+    }
+
+    /// Whether the member passivates actors to save memory, or is about to.
+    pub fn is_short(&self) -> bool {
+        self.fixed().saturating_add(self.active) >= self.mark(PASSIVATE - ACTIVE_MIN)
+    }
+
+    /// Whether the member refuses the growth of states because of its own memory.
+    pub fn is_full(&self) -> bool {
+        self.room(GROW) < self.mark(TIGHT)
+    }
+
+    /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its free memory, so that counts here.
+    pub fn hard_room(&self) -> u64 {
+        self.mark(HARD).saturating_sub(self.resident)
+    }
+
+    /// How many more bytes fit below that percentage.
+    fn room(&self, percent: u64) -> u64 {
+        let room = self.mark(percent).saturating_sub(self.fixed());
+        room.min(self.hard_room())
+    }
+}
+
+/// Estimates how much of the resident memory of a process is in use.
+///
+/// An allocator may keep freed memory instead of returning it. The resident size then stays high after deletes, and a node that went by
+/// it alone would refuse writes for ever. So the bytes that the node has freed count as reusable, until the resident size falls or the
+/// node takes them again. All other memory, such as the program's own, counts in full.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Gauge {
+    resident: u64,
+    counted: u64,
+    reusable: u64,
+}
+
+impl Gauge {
+    /// Takes the resident size, and what the node itself counts. Returns the bytes in use.
+    pub fn sample(&mut self, resident: u64, counted: u64) -> u64 {
+        let freed = self.counted.saturating_sub(counted);
+        let unexplained =
+            (self.reusable + resident + self.counted).saturating_sub(self.resident + counted);
+        let reusable = unexplained.min(self.reusable + freed);
+        *self = Self {
+            resident,
+            counted,
+            reusable: reusable.min(resident.saturating_sub(counted)),
+        };
+        resident - self.reusable
+    }
+}
+
+/// Why a write is not admitted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NoRoom {
+    /// A member that would store it is full.
+    Full,
+    /// There is room, but the credit is spent until the next report.
+    NoCredit,
+}
+
+/// What one node knows of the memory of all members.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    placement: Placement,
+    backups: usize,
+    own: Account,
+    peers: Vec<(NodeId, Account)>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    /// None until the first report.
+    usage: Option<Usage>,
+    /// By how many bytes the writes of this node may still grow the member.
+    credit: u64,
+    /// Whether the member is full, or the cluster must not grow.
+    is_full: bool,
+}
+
+impl Ledger {
+    /// Keeps the accounts of the active members of `view`.
+    pub fn install(&mut self, me: &NodeId, view: &View) {
+        let before = std::mem::take(&mut self.peers);
+        let account = |id: &NodeId| before.iter().find(|(it, _)| it == id).map(|(_, it)| *it);
+        let peers = view.active().filter(|id| *id != me);
+        self.peers = peers
+            .map(|id| (id.clone(), account(id).unwrap_or_default()))
+            .collect();
+        (self.placement, self.backups) = (Placement::of(view), view.terms.backups as usize);
+    }
+
+    /// Takes a sample of this node, and decides its [`Usage::refuses_copies`].
+    pub fn sample(&mut self, mut usage: Usage) {
+        let before = self.own();
+        let needed = if before.refuses_copies { RESUME } else { TIGHT };
+        usage.refuses_copies = usage.room(COPY) < usage.mark(needed);
+        usage.sample = before.sample + 1;
+        self.own.usage = Some(usage);
+        self.own = self.renewed(usage);
+    }
+
+    /// Takes the report of a peer.
+    pub fn hear(&mut self, from: &NodeId, usage: Usage) {
+        let is_new = |account: &Account| account.usage.is_none_or(|it| it.sample < usage.sample);
+        let mut peers = self.peers.iter();
+        // The first pings of a node may come before its first sample.
+        if let Some(at) = peers.position(|(id, account)| id == from && is_new(account))
+            && usage.sample > 0
+        {
+            self.peers[at].1.usage = Some(usage);
+            self.peers[at].1 = self.renewed(usage);
+        }
+    }
+
+    /// Takes the credit for a state that grows by `bytes`, here and on each member that will store it. The last write may overdraw a
+    /// credit, so a large state passes, too.
+    ///
+    /// # Errors
+    /// The write must be refused, and no credit was taken.
+    pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoRoom> {
+        let holders = self.placement.first(key.hash(), self.backups + 1);
+        let peers = self
+            .peers
+            .iter_mut()
+            .filter(|(id, _)| holders.contains(&id));
+        let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
+        let accounts: smallvec::SmallVec<[_; 4]> =
+            accounts.filter(|it| it.usage.is_some()).collect();
+        if accounts.iter().any(|it| it.is_full) {
+            return Err(NoRoom::Full);
+        }
+        if accounts.iter().any(|it| it.credit == 0) {
+            return Err(NoRoom::NoCredit);
+        }
+        for account in accounts {
+            account.credit = account.credit.saturating_sub(bytes);
+        }
+        Ok(())
+    }
+
+    /// The latest sample of this node.
+    pub fn own(&self) -> Usage {
+        self.own.usage.unwrap_or_default()
+    }
+
+    /// The peers that have reported, with their latest reports.
+    pub fn peers(&self) -> impl Iterator<Item = (&NodeId, Usage)> {
+        let peers = self.peers.iter();
+        peers.filter_map(|(id, account)| Some((id, account.usage?)))
+    }
+
+    /// What a member could not passivate after the loss of the other member that stores most. The survivors share its records evenly,
+    /// unless they have all records already. An allocator rounds each size up, by an eighth at most.
+    pub fn after_failover(&self, member: &Usage) -> u64 {
+        let survivors = self.peers.len() as u64;
+        let others = self.usages().filter(|other| other != member);
+        let lost = others
+            .map(|other| other.stored)
+            .max()
+            .unwrap_or(member.stored);
+        let share = match survivors > self.backups as u64 {
+            true => lost.saturating_add(lost / 8) / survivors,
+            false => 0,
+        };
+        member.fixed().saturating_add(share)
+    }
+
+    /// Whether a member would be full after the loss of another one.
+    pub fn lacks_failover_room(&self, member: &Usage) -> bool {
+        self.peers.len() > self.backups && self.failover_room(member) < member.mark(TIGHT)
+    }
+
+    /// Whether any member wants the cluster to keep room for a failover.
+    pub fn reserves_for_failover(&self) -> bool {
+        self.usages().any(|it| it.reserves_for_failover)
+    }
+
+    /// Whether a member is near the mark at which nothing may grow.
+    pub fn is_exhausted(&self) -> bool {
+        self.usages().any(|it| it.hard_room() < it.mark(TIGHT))
+    }
+
+    /// What each shard of the node `me` must know until the next sample.
+    pub fn room(&self, me: &NodeId) -> Room {
+        let all = || {
+            self.peers
+                .iter()
+                .map(|(id, it)| (id, it))
+                .chain([(me, &self.own)])
+        };
+        let those = |is_it: fn(&Account, &Usage) -> bool| {
+            let those = all().filter(|(_, it)| it.usage.is_some_and(|usage| is_it(it, &usage)));
+            those.map(|(id, _)| id.clone()).collect()
+        };
+        // Half, since a copy is in a buffer as well.
+        let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / PARTS;
+        Room {
+            short: those(|_, usage| usage.is_short()),
+            full: those(|account, _| account.is_full),
+            refusing: those(|_, usage| usage.refuses_copies),
+            for_copies: self.own.usage.map(|own| share(own.room(COPY))),
+            for_updates: self.own.usage.map(|own| share(own.hard_room())),
+        }
+    }
+
+    /// The account of a member that has just reported.
+    fn renewed(&self, usage: Usage) -> Account {
+        let (mut room, mut is_full) = (usage.room(GROW), usage.is_full());
+        if self.reserves_for_failover() {
+            for member in self.usages() {
+                room = room.min(self.failover_room(&member));
+                is_full |= self.lacks_failover_room(&member);
+            }
+        }
+        Account {
+            usage: Some(usage),
+            credit: room / 2 / (self.peers.len() as u64 + 1),
+            is_full,
+        }
+    }
+
+    fn failover_room(&self, member: &Usage) -> u64 {
+        member
+            .mark(GROW)
+            .saturating_sub(self.after_failover(member))
+    }
+
+    fn usages(&self) -> impl Iterator<Item = Usage> {
+        self.peers().map(|(_, usage)| usage).chain(self.own.usage)
+    }
+}
+
+#[cfg(test)]
+mod tests;
