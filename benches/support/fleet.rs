@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use serde::de::DeserializeOwned;
+
 use super::process::{Process, wire_bytes};
 use super::timeline::{Window, now_us};
 use super::{Res, node, node_of};
@@ -98,18 +100,22 @@ impl Fleet {
         let Mode {
             idle_ms,
             shared,
-            threads,
             has_disk,
             has_door,
-            program,
+            ..
         } = self.mode;
         // The benches of earlier releases know the role only without these extras.
         let mut role = format!("node {name} {idle_ms} {shared}");
         role.extend(has_disk.then_some(" disk"));
         role.extend(has_door.then_some(" door"));
-        let process = Process::start(match program {
-            Some(program) => node_of(program, &role, &self.dir, threads),
-            None => node(&role, &self.dir, threads)?,
+        self.add_as(name, &role)
+    }
+
+    /// Starts a node in a role that the bench defines.
+    pub(crate) fn add_as(&mut self, name: String, role: &str) -> Res<()> {
+        let process = Process::start(match self.mode.program {
+            Some(program) => node_of(program, role, &self.dir, self.mode.threads),
+            None => node(role, &self.dir, self.mode.threads)?,
         })?;
         self.nodes.push(Running {
             name,
@@ -151,6 +157,19 @@ impl Fleet {
             hear(number, &node.process.answer()?)?;
         }
         Ok(())
+    }
+
+    /// Like [`each`](Self::each), for answers in JSON.
+    pub(crate) fn gather<T: DeserializeOwned>(
+        &mut self,
+        line: impl Fn(usize) -> String,
+    ) -> Res<Vec<T>> {
+        let mut answers = Vec::new();
+        self.each(line, |_, answer| {
+            answers.push(serde_json::from_str(answer)?);
+            Ok(())
+        })?;
+        Ok(answers)
     }
 
     /// Creates players with that many points, evenly on all nodes.

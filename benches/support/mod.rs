@@ -8,7 +8,7 @@
 pub(crate) mod fleet;
 pub(crate) mod load;
 #[path = "../../tests/support/memory.rs"]
-mod memory;
+pub(crate) mod memory;
 pub(crate) mod node;
 pub(crate) mod options;
 pub(crate) mod pairs;
@@ -17,6 +17,7 @@ pub(crate) mod plot;
 #[path = "../../tests/support/process.rs"]
 pub(crate) mod process;
 pub(crate) mod timeline;
+pub(crate) mod vitals;
 
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -51,6 +52,11 @@ where
             ExitCode::FAILURE
         }
     }
+}
+
+/// Prints whether a target is met.
+pub(crate) fn verdict(is_met: bool, target: &str) {
+    println!("{:<8}{target}", if is_met { "met" } else { "MISSED" });
 }
 
 /// The command that starts this same program in a role.
