@@ -1,0 +1,375 @@
+//! Clusters that run out of memory. Their nodes share this process, so each goes by its own counts; `benches/capacity` has real limits.
+
+mod failover;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::testing::Cluster;
+use statekeeper::{
+    AlarmKind, Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, Outcome,
+    ReplyTo, Server,
+};
+use tokio::time::sleep;
+
+use crate::support::PATIENCE;
+
+type Res<T = ()> = Result<T, BoxError>;
+
+const BUDGET: u64 = 64 << 20;
+/// The size of a state.
+const BYTES: usize = 200_000;
+
+struct Text;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    /// Replaces the text by so many of this letter.
+    Set(char, usize, ReplyTo<()>),
+    /// Answers with the first letter and the length.
+    Read(ReplyTo<(Option<char>, usize)>),
+    /// Doubles the text in a moment.
+    DoubleLater(ReplyTo<()>),
+    Double,
+}
+
+impl GenServer for Text {
+    const NAME: &'static str = "text";
+    type State = String;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Res<String> {
+        Ok(String::new())
+    }
+
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, text: &mut String) -> Res<Answer> {
+        match call {
+            Call::Set(letter, bytes, to) => {
+                *text = letter.to_string().repeat(bytes);
+                to.reply(&())
+            }
+            Call::Read(to) => Ok(to.reply(&(text.chars().next(), text.len()))?.unchanged()),
+            Call::DoubleLater(to) => {
+                // The timer takes the place of these letters.
+                text.truncate(BYTES - 1_000);
+                cx.timer("double")
+                    .after(Duration::from_millis(10), Call::Double)?;
+                to.reply(&())
+            }
+            Call::Double => {
+                *text = text.repeat(2);
+                Ok(Answer::NONE)
+            }
+        }
+    }
+}
+
+fn limited(config: Config) -> NodeBuilder {
+    Node::builder(config).register(Text).memory_max(BUDGET)
+}
+
+fn text(node: &Node, number: usize) -> Server<Text> {
+    node.server::<Text>(&number.to_string())
+}
+
+/// Writes a text, and tries again while the writes only come too fast.
+async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), CallError> {
+    let began = Instant::now();
+    loop {
+        match text.call(|to| Call::Set(letter, bytes, to)).await {
+            Err(CallError::Overloaded) if began.elapsed() < PATIENCE => {
+                sleep(Duration::from_millis(20)).await
+            }
+            result => return result,
+        }
+    }
+}
+
+async fn read(text: &Server<Text>) -> Res<(Option<char>, usize)> {
+    Ok(text.clone().retry_for(PATIENCE).call(Call::Read).await?)
+}
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+fn has_alarm(node: &Node, kind: AlarmKind) -> bool {
+    node.alarms().iter().any(|alarm| alarm.kind == kind)
+}
+
+/// Creates texts through these nodes until twenty in a row are refused. Returns the numbers of those that exist, and of the others.
+async fn fill(nodes: &[Node]) -> (Vec<usize>, Vec<usize>) {
+    let (mut stored, mut refused) = (Vec::new(), Vec::new());
+    for number in 0.. {
+        assert!(
+            stored.len() * BYTES < nodes.len() * BUDGET as usize,
+            "nothing is refused"
+        );
+        match set(&text(&nodes[number % nodes.len()], number), 'a', BYTES).await {
+            Ok(()) => stored.push(number),
+            Err(CallError::Full) => refused.push(number),
+            // On a busy machine a refusal may meet a retry. This text is not used again.
+            Err(error) => assert_eq!(error.outcome(), Outcome::Unknown, "{error}"),
+        }
+        if stored.last().is_some_and(|last| number >= last + 20) {
+            break;
+        }
+    }
+    (stored, refused)
+}
+
+/// Reads all these texts through these nodes, and checks that no node passes its budget meanwhile.
+async fn read_all(nodes: &[Node], numbers: &[usize]) -> Res {
+    let read =
+        |number: usize| async move { read(&text(&nodes[number % nodes.len()], number)).await };
+    let mut texts = stream::iter(numbers.iter().copied()).map(read).buffered(8);
+    while let Some(text) = texts.next().await {
+        assert_eq!(text?, (Some('a'), BYTES));
+        assert!(nodes.iter().all(|it| it.vitals().memory_used < BUDGET));
+    }
+    Ok(())
+}
+
+fn nodes(cluster: &Cluster, numbers: &[usize]) -> Vec<Node> {
+    numbers.iter().map(|it| cluster.node(*it)).collect()
+}
+
+#[tokio::test]
+async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
+    let cluster = Cluster::start(3, limited).await?;
+    let nodes = nodes(&cluster, &[0, 1, 2]);
+    let (stored, refused) = fill(&nodes).await;
+    assert!(
+        stored.len() * BYTES > BUDGET as usize * 9 / 10,
+        "{}",
+        stored.len()
+    );
+    let alarms = [
+        AlarmKind::NoFailoverRoom,
+        AlarmKind::MemoryHigh,
+        AlarmKind::MemoryFull,
+    ];
+    let has_all = |node: &Node| alarms.iter().all(|it| has_alarm(node, *it));
+    until("all alarms rise", async || nodes.iter().any(has_all)).await;
+    let vitals = nodes[0].vitals();
+    assert!(
+        vitals.awake < stored.len() as u64 / 10,
+        "actors are passivated first: {vitals:?}"
+    );
+    assert!(vitals.writes_refused > 0 && vitals.memory_max == Some(BUDGET));
+
+    read_all(&nodes, &stored).await?;
+    let absent = text(&nodes[0], *refused.last().ok_or("none was refused")?);
+    assert_eq!(
+        (absent.state().await?, absent.delete().await?),
+        (None, false)
+    );
+    let (kept, deleted) = stored.split_at(stored.len() / 2);
+    let mut numbers = kept.iter();
+    // One node may have a little room left.
+    let grown = loop {
+        let grown = text(&nodes[1], *numbers.next().ok_or("all have grown")?);
+        if set(&grown, 'b', BYTES + 1).await == Err(CallError::Full) {
+            break grown;
+        }
+    };
+    assert_eq!(
+        read(&grown).await?,
+        (Some('a'), BYTES),
+        "a refused write leaves no trace"
+    );
+    set(&grown.clone().with_id("same size"), 'c', BYTES).await?;
+    assert_eq!(read(&grown).await?, (Some('c'), BYTES));
+
+    for number in deleted {
+        assert!(text(&nodes[2], *number).delete().await?);
+    }
+    until("a state grows again", async || {
+        set(&grown, 'd', 2 * BYTES).await.is_ok()
+    })
+    .await;
+    until("the alarms end", async || {
+        nodes.iter().all(|it| it.alarms().is_empty())
+    })
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_for_room() -> Res {
+    let sized = |config: Config| {
+        let is_small = config.name.starts_with("node1");
+        limited(config).memory_max(if is_small { BUDGET } else { 16 * BUDGET })
+    };
+    let cluster = Cluster::start(2, sized).await?;
+    let (owner, keeper) = (cluster.node(0), cluster.node(1));
+    let (stored, refused) = fill(&[owner.clone(), owner.clone()]).await;
+    assert!(keeper.vitals().memory_used < BUDGET);
+    let first = text(&owner, stored[0]);
+    let error = set(&first, 'b', 2 * BYTES)
+        .await
+        .expect_err("the keeper is full");
+    assert_eq!(
+        (&error, error.outcome()),
+        (&CallError::Full, Outcome::NotDone)
+    );
+
+    first.call(Call::DoubleLater).await?;
+    let before = owner.vitals().writes_refused;
+    until("the timer is refused twice", async || {
+        owner.vitals().writes_refused >= before + 2
+    })
+    .await;
+    assert_eq!(
+        (read(&first).await?.1, first.timers().await?.len()),
+        (BYTES - 1_000, 1)
+    );
+    for number in &stored[stored.len() / 2..] {
+        text(&owner, *number).delete().await?;
+    }
+    until("the timer fires", async || {
+        read(&first)
+            .await
+            .is_ok_and(|it| it.1 == 2 * (BYTES - 1_000))
+    })
+    .await;
+
+    // Now all that is left comes from the keeper.
+    cluster.restart(0).await?;
+    for number in refused {
+        assert_eq!(text(&keeper, number).state().await?, None);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn the_memory_of_the_program_counts_against_the_budget() -> Res {
+    let own = std::hint::black_box(vec![1_u8; BUDGET as usize]);
+    let node = limited(Config::new("crowded")).solo().start().await?;
+    until("it is measured", async || {
+        has_alarm(&node, AlarmKind::MemoryFull)
+    })
+    .await;
+    assert_eq!(set(&text(&node, 1), 'a', 1).await, Err(CallError::Full));
+    assert!(node.vitals().memory_used >= own.len() as u64);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_budget_too_small_for_any_node_is_refused() {
+    let started = limited(Config::new("tiny"))
+        .memory_max(BUDGET - 1)
+        .solo()
+        .start()
+        .await;
+    assert!(started.is_err_and(|it| it.to_string().contains("at least 64 MiB")));
+}
+
+#[tokio::test]
+async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_loses_nothing()
+-> Res {
+    let budget = Arc::new(AtomicU64::new(4 * BUDGET));
+    let of_nodes = Arc::clone(&budget);
+    let builder = move |config| limited(config).disk().memory_max(of_nodes.load(Relaxed));
+    let cluster = Cluster::start(2, builder).await?;
+    let stored = Vec::from_iter(0..BUDGET as usize / BYTES + 20);
+    for number in &stored {
+        set(&text(&cluster.node(0), *number), 'a', BYTES).await?;
+    }
+    cluster.node(0).stop_all().await?;
+    cluster.power_off().await;
+
+    budget.store(BUDGET, Relaxed);
+    let mut said = String::new();
+    let refused = until("both nodes stop", async || {
+        let (other, first) = (
+            cluster.node(1).stopped().await,
+            cluster.node(0).stopped().await,
+        );
+        said = first.to_string();
+        [first, other]
+            .iter()
+            .all(|it| it.to_string().contains("too little memory"))
+    });
+    tokio::select! {
+        () = refused => {}
+        started = cluster.power_on() => panic!("{started:?}"),
+    }
+    let mib_after = |words: &str| -> Res<u64> {
+        let (_, rest) = said.split_once(words).ok_or(said.as_str())?;
+        Ok(rest.split(' ').next().unwrap_or_default().parse()?)
+    };
+    let (least, advised) = (mib_after("needs about ")?, mib_after("start it with ")?);
+    assert!((68..=75).contains(&least), "{said}");
+
+    // With the least, the cluster serves although it is full. With the advised budget, states grow.
+    for (mib, grows) in [(least, false), (advised, true)] {
+        budget.store(mib << 20, Relaxed);
+        cluster.power_on().await?;
+        for number in &stored {
+            assert_eq!(
+                read(&text(&cluster.node(1), *number)).await?,
+                (Some('a'), BYTES)
+            );
+        }
+        assert_eq!(
+            set(&text(&cluster.node(0), 0), 'a', BYTES + 1)
+                .await
+                .is_ok(),
+            grows
+        );
+        cluster.node(0).stop_all().await?;
+        cluster.power_off().await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn alarms_rise_before_the_limits_of_a_state_of_actors_and_of_the_disk() -> Res {
+    let builder = |config: Config| {
+        let config = Config {
+            actors_max: 400,
+            ..config
+        };
+        Node::builder(config)
+            .register(Text)
+            .disk()
+            .disk_max(4 << 20)
+    };
+    let cluster = Cluster::start(2, builder).await?;
+    let (node, keeper) = (cluster.node(0), cluster.node(1));
+    let large = (3 << 20) + 300_000;
+    set(&text(&node, 0), 'a', large).await?;
+    for kind in [AlarmKind::StateNearLimit, AlarmKind::DiskNearLimit] {
+        until(kind.name(), async || {
+            has_alarm(&node, kind) && has_alarm(&keeper, kind)
+        })
+        .await;
+    }
+    let largest = keeper.vitals().largest_states;
+    assert!(largest[0].server_type == "text" && largest[0].bytes.abs_diff(large as u64) < 16);
+    text(&node, 0).delete().await?;
+    until("the alarm ends", async || {
+        !has_alarm(&node, AlarmKind::StateNearLimit)
+    })
+    .await;
+
+    assert!(!has_alarm(&node, AlarmKind::ActorsNearLimit));
+    for number in 1..=320 {
+        set(&text(&node, number), 'a', 1).await?;
+    }
+    until("actors", async || {
+        has_alarm(&node, AlarmKind::ActorsNearLimit)
+    })
+    .await;
+    Ok(())
+}
