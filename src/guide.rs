@@ -7,23 +7,25 @@
 //! 5. [Timers](timers): calls later, and the time
 //! 6. [Changes](changes): a new answer after each change
 //! 7. [Places](places): frontends and backends, and who is where
-//! 8. [Large states](large_states)
-//! 9. [Disks](disks): what survives a stop of all nodes
-//! 10. [Databases](databases): state that other programs need, too
-//! 11. [Export and import](export): all servers as lines of JSON
-//! 12. [Upgrades](upgrades): the next release, node by node
-//! 13. [Testing](testing): without a cluster, and with losses, splits and retries
-//! 14. [Web servers](web): health, status codes, live lists, a stop in time
-//! 15. [HTTP](http): servers as JSON, for programs in other languages
-//! 16. [Erlang](erlang): the node as an Erlang node, for `erl` and `iex`
-//! 17. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
-//! 18. [Tracing](self::tracing): follow one request across the nodes
-//! 19. [Running](running): several machines
-//! 20. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 21. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
-//! 22. [Design](design): a system in nine steps
-//! 23. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
-//! 24. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 8. [Placement](placement): how actors follow their callers, and spread over the nodes
+//! 9. [Large states](large_states)
+//! 10. [Memory](memory): the budget, a full cluster, and sizing
+//! 11. [Disks](disks): what survives a stop of all nodes
+//! 12. [Databases](databases): state that other programs need, too
+//! 13. [Export and import](export): all servers as lines of JSON
+//! 14. [Upgrades](upgrades): the next release, node by node
+//! 15. [Testing](testing): without a cluster, and with losses, splits and retries
+//! 16. [Web servers](web): health, status codes, live lists, a stop in time
+//! 17. [HTTP](http): servers as JSON, for programs in other languages
+//! 18. [Erlang](erlang): the node as an Erlang node, for `erl` and `iex`
+//! 19. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
+//! 20. [Tracing](self::tracing): follow one request across the nodes
+//! 21. [Running](running): several machines
+//! 22. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 23. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 24. [Design](design): a system in nine steps
+//! 25. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
+//! 26. [Actors of ractor](ractor) beside the servers, across the nodes
 //!
 //! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
 //! [speed], [how it is checked](checks), [the source](source).
