@@ -17,7 +17,7 @@ use super::Node;
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 17] = [
+const COMMANDS: [(&str, &str); 18] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -27,7 +27,7 @@ const COMMANDS: [(&str, &str); 17] = [
     ("nodes", "lists the other members"),
     (
         "counters",
-        "shows what waits, and what was refused, dropped and linked",
+        "shows memory, what waits, and what was refused or dropped",
     ),
     (
         "servers TYPE",
@@ -62,6 +62,10 @@ const COMMANDS: [(&str, &str); 17] = [
     (
         "wait_safe",
         "waits until all copies are in place, and on disk",
+    ),
+    (
+        "rebalance",
+        "spreads the busy actors now, and waits for that",
     ),
     ("stop_all", "stops all members; their disks keep everything"),
     ("leave", "hands everything over and leaves the cluster"),
@@ -110,6 +114,7 @@ impl Node {
                 let counted = counted.named().map(|(name, n)| format!("{name}: {n}"));
                 Ok(has
                     .into_iter()
+                    .chain(self.capacity_counters())
                     .chain(counted)
                     .chain(self.disk_counters())
                     .collect())
@@ -164,6 +169,10 @@ impl Node {
             ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),
             ["accept_loss"] => done(self.accept_loss().await),
             ["wait_safe"] => done(self.wait_safe(SAFE_MAX).await),
+            ["rebalance"] => {
+                let rebalanced = Box::pin(self.rebalance()).await.map_err(failed)?;
+                Ok(vec![format!("moved: {}", rebalanced.moved)])
+            }
             ["stop_all"] => done(self.stop_all().await),
             ["leave"] => done(self.leave_for_good().await),
             [name, ..] => {
@@ -174,6 +183,21 @@ impl Node {
                 })
             }
         }
+    }
+
+    /// The lines of `counters` about this node's memory and load.
+    fn capacity_counters(&self) -> impl Iterator<Item = String> {
+        let vitals = self.vitals();
+        let counters = [
+            ("memory_used", Some(vitals.memory_used)),
+            ("memory_max", vitals.memory_max),
+            ("memory_after_failover", Some(vitals.memory_after_failover)),
+            ("writes_refused", Some(vitals.writes_refused)),
+            ("busy", Some(vitals.busy)),
+            ("moves", Some(vitals.moves)),
+        ];
+        let line = |(name, count): (&str, Option<u64>)| Some(format!("{name}: {}", count?));
+        counters.into_iter().filter_map(line)
     }
 
     /// The lines of `counters` about this node's disk, if it has one.

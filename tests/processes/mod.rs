@@ -7,6 +7,7 @@ mod addresses;
 mod attached;
 mod balancers;
 mod broken_logs;
+mod capacity;
 mod clocks;
 mod clusters;
 mod deadly_calls;

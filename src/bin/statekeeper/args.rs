@@ -16,7 +16,7 @@ use crate::erlang;
 use crate::itself;
 use crate::pasted::{self, is_blank};
 use crate::usage::{USAGES, notes, short_program, usage};
-use crate::values::{address, bytes, milliseconds, number};
+use crate::values::{Delay, address, bytes, milliseconds, number};
 use crate::web::options::Options;
 
 /// The one argument of a guardian, which nodes start by themselves.
@@ -274,6 +274,28 @@ pub(crate) struct Args {
           value_parser = |text: &str| number::<usize>(text, 1..=1024))]
     pub(crate) threads: Option<usize>,
 
+    /// The memory budget of this node, such as 512MiB or 2G, at least 64 MiB. Near it, players are passivated, and then writes that create
+    /// or grow a state are refused. With --cluster it is the budget of each node [default: the limit of its container, or else the
+    /// machine's memory]
+    #[arg(long, value_name = "SIZE", env = "STATEKEEPER_MEMORY_MAX", hide_env_values = true,
+          value_parser = |text: &str| bytes::<u64>(text, 64))]
+    pub(crate) memory_max: Option<u64>,
+
+    /// Refuse writes that create or grow a state as soon as the other nodes would have no memory for the share of a lost one; without
+    /// this, that only raises an alarm. Counts when any node was started with it
+    #[arg(long, env = "STATEKEEPER_RESERVE_FOR_FAILOVER", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) reserve_for_failover: bool,
+
+    /// For how many seconds the membership must be stable before busy players move, to their callers or to nodes with less load; never:
+    /// they move only for the command 'rebalance' [default: 30]
+    #[arg(
+        long,
+        value_name = "SECONDS|never",
+        env = "STATEKEEPER_REBALANCE_AFTER",
+        hide_env_values = true
+    )]
+    pub(crate) rebalance_after: Option<Delay>,
+
     /// The most players, at rest or awake, and backups that this node has together. Beyond that new players are refused, and those
     /// that exist go on. In a container, the default takes at most half of its memory
     #[arg(long, value_name = "N", env = "STATEKEEPER_PLAYERS_MAX", hide_env_values = true,
@@ -431,7 +453,19 @@ impl Args {
         if let Some(ms) = self.give_up_after {
             builder = builder.give_up_after(Duration::from_millis(ms));
         }
-        builder
+        if let Some(bytes) = self.memory_max {
+            builder = builder.memory_max(bytes);
+        }
+        if self.reserve_for_failover {
+            builder = builder.reserve_for_failover();
+        }
+        match self.rebalance_after {
+            Some(Delay::Seconds(seconds)) => {
+                builder.rebalance_after(Duration::from_secs(seconds.into()))
+            }
+            Some(Delay::Never) => builder.never_rebalance(),
+            None => builder,
+        }
     }
 
     /// The configuration of the node called `name`.
@@ -500,6 +534,12 @@ impl Args {
         if let Some(ms) = self.give_up_after {
             option("--give-up-after", ms.to_string().into());
         }
+        if let Some(bytes) = self.memory_max {
+            option("--memory-max", bytes.to_string().into());
+        }
+        if let Some(delay) = self.rebalance_after {
+            option("--rebalance-after", delay.to_string().into());
+        }
         for (name, value) in [
             ("--backups", self.backups as u64),
             ("--heartbeat", timings.heartbeat.0),
@@ -521,6 +561,7 @@ impl Args {
             ("--no-guardian", self.no_guardian),
             ("--no-crash-files", self.no_crash_files),
             ("--share-actors", self.share_actors),
+            ("--reserve-for-failover", self.reserve_for_failover),
             // The first node has the door, whatever the environment says.
             ("--no-http", true),
             ("--log-format=json", self.log_format == LogFormat::Json),
@@ -686,6 +727,9 @@ mod tests {
             ("a --threads 1.", "give a number from 1 to 1024"),
             ("a --disk-max 500kB", "give at least 1MiB"),
             ("a --waiting-bytes 63M", "give at least 64MiB"),
+            ("a --memory-max 63M", "give at least 64MiB"),
+            ("a --memory-max 1.5G", "a whole number of bytes, MiB, GiB"),
+            ("a --rebalance-after 5m", "a number of seconds, or 'never'"),
             ("a --awake-max 3", "give a number, at least 4"),
             ("a --idle 5m", "give a number of milliseconds, at least 0"),
             ("a --lease 0", "give a number of milliseconds, at least 1"),
@@ -719,5 +763,17 @@ mod tests {
         assert_eq!(child.threads, args.threads);
         let (ours, theirs) = (args.config("n"), child.config("n"));
         assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
+    }
+
+    #[test]
+    fn a_child_of_a_cluster_gets_the_same_budget_and_moves_players_alike() {
+        for (text, delay) in [("7", Delay::Seconds(7)), ("never", Delay::Never)] {
+            let line = "--cluster 3 --memory-max 2Gi --reserve-for-failover --rebalance-after";
+            let line = parse(&format!("{line} {text}")).unwrap().for_child("b");
+            let child = Args::read(["start.sh".into()].into_iter().chain(line)).unwrap();
+            assert_eq!(child.memory_max, Some(2 << 30));
+            assert_eq!(child.rebalance_after, Some(delay));
+            assert!(child.reserve_for_failover);
+        }
     }
 }

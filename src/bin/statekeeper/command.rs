@@ -111,6 +111,8 @@ pub(crate) enum Command {
     AcceptLoss,
     /// Waits until all copies are in place, and on disk.
     WaitSafe,
+    /// Moves busy players now, and waits for that.
+    Rebalance,
     /// Stops all members together.
     StopAll,
     /// Leave the cluster, and end.
@@ -301,6 +303,7 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
         }),
         (Verb::AcceptLoss, []) => Some(Command::AcceptLoss),
         (Verb::WaitSafe, []) => Some(Command::WaitSafe),
+        (Verb::Rebalance, []) => Some(Command::Rebalance),
         (Verb::StopAll, []) => Some(Command::StopAll),
         (Verb::Leave, []) => Some(Command::Leave),
         (Verb::Help, []) => Some(Command::Help(None)),
@@ -324,6 +327,7 @@ fn command(verb: Verb, arguments: &[Word]) -> Option<Command> {
             | Verb::Forget
             | Verb::AcceptLoss
             | Verb::WaitSafe
+            | Verb::Rebalance
             | Verb::StopAll
             | Verb::Leave
             | Verb::Help

@@ -111,6 +111,7 @@ fn argument_of(verb: Verb, before: &[&str]) -> Candidates {
             | Verb::Import
             | Verb::AcceptLoss
             | Verb::WaitSafe
+            | Verb::Rebalance
             | Verb::StopAll
             | Verb::Leave
             | Verb::Help
@@ -162,6 +163,7 @@ mod tests {
 
     #[test]
     fn the_first_word_is_a_command() {
+        assert_eq!(offered("reb"), (0, vec!["rebalance".into()]));
         assert_eq!(offered("rew"), (0, vec!["reward_player".into()]));
         assert_eq!(
             offered("  l"),

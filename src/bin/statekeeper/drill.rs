@@ -11,7 +11,7 @@ pub(crate) mod victim;
 
 use std::time::Duration;
 
-use statekeeper::{Node, NodeName, Status, ViewInfo};
+use statekeeper::{AlarmKind, Node, NodeName, Status, ViewInfo};
 use tokio::time::{Instant, timeout};
 
 use self::load::{Counts, Load};
@@ -79,7 +79,7 @@ async fn bearable(node: &Node) -> Result<u64, String> {
         let vitals = vitals.ok_or_else(|| {
             format!("{member} does not tell how it is; see its log, or upgrade it")
         })?;
-        if let Some(alarm) = vitals.alarms.first() {
+        if let Some(alarm) = vitals.alarms.iter().find(|it| forbids_a_drill(it.kind)) {
             return Err(format!("{member} has the alarm {alarm}"));
         }
         if !vitals.is_ready {
@@ -89,6 +89,11 @@ async fn bearable(node: &Node) -> Result<u64, String> {
         }
     }
     Ok(view.epoch.0)
+}
+
+/// The size of a single state has no bearing on a failover. Every other alarm has.
+fn forbids_a_drill(alarm: AlarmKind) -> bool {
+    alarm != AlarmKind::StateNearLimit
 }
 
 async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, String> {

@@ -128,6 +128,7 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
             Err(failure) => Err(render::error(&failure)),
         },
         Command::WaitSafe => of_every_node(node, "wait_safe").await,
+        Command::Rebalance => of_every_node(node, "rebalance").await,
         Command::StopAll => of_every_node(node, "stop_all").await,
         Command::Help(None) => Ok(render::help()),
         Command::Help(Some(verb)) => Ok(render::help_on(verb)),

@@ -1,7 +1,37 @@
 //! Reads the values of options. An error says what to give instead.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+/// A delay in seconds, or `never`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Delay {
+    Seconds(u32),
+    Never,
+}
+
+impl FromStr for Delay {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(seconds) => Ok(Self::Seconds(seconds)),
+            Err(_) if text == "never" => Ok(Self::Never),
+            Err(_) => Err("give a number of seconds, or 'never'"),
+        }
+    }
+}
+
+impl fmt::Display for Delay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Seconds(seconds) => seconds.fmt(f),
+            Self::Never => f.write_str("never"),
+        }
+    }
+}
 
 pub(crate) fn address(text: &str) -> Result<SocketAddr, &'static str> {
     let wanted = "give an IP address and a port, such as 127.0.0.1:21500, or 0.0.0.0:21500 for all";
@@ -58,6 +88,7 @@ mod tests {
             ("1048576", 1 << 20),
             ("32 GiB", 32 << 30),
             ("512m", 512 << 20),
+            ("2Gi", 2 << 30),
             ("20GB", 20_000_000_000_u64),
         ] {
             assert_eq!(bytes(text, 1), Ok(size), "{text}");

@@ -41,6 +41,8 @@ pub(crate) enum Verb {
     AcceptLoss,
     /// See [`Command::WaitSafe`](crate::command::Command::WaitSafe).
     WaitSafe,
+    /// See [`Command::Rebalance`](crate::command::Command::Rebalance).
+    Rebalance,
     /// See [`Command::StopAll`](crate::command::Command::StopAll).
     StopAll,
     /// See [`Command::Leave`](crate::command::Command::Leave).
@@ -79,7 +81,7 @@ impl Entry {
 
 impl Verb {
     /// All commands, in the order of `help`.
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Connect,
         Self::Ping,
         Self::Nodes,
@@ -99,6 +101,7 @@ impl Verb {
         Self::Forget,
         Self::AcceptLoss,
         Self::WaitSafe,
+        Self::Rebalance,
         Self::StopAll,
         Self::Leave,
         Self::Help,
@@ -185,8 +188,8 @@ impl Verb {
                 arguments: "",
                 erlang: "counters().",
                 example: "counters",
-                about: "shows players, what waits and was refused",
-                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+                about: "shows players, memory, queues and refusals",
+                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, the bytes of memory that it uses, may use (--memory-max) and would use after a failover, how many writes it has refused for lack of memory, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
             },
             Self::Alarms => Entry {
                 name: "alarms",
@@ -263,6 +266,15 @@ impl Verb {
                 details: "Ends when this node serves, and all copies are in place and on disk. In a rolling restart, run it on the \
                           node that was started last. After a minute it fails, and says what is missing.",
             },
+            Self::Rebalance => Entry {
+                name: "rebalance",
+                arguments: "",
+                erlang: "rebalance().",
+                example: "rebalance",
+                about: "spreads the busy players now, and waits",
+                details: "Has all members move busy players now, to their callers or to nodes with less load, and tells how many \
+                          have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
+            },
             Self::StopAll => Entry {
                 name: "stop_all",
                 arguments: "",
@@ -322,6 +334,7 @@ impl Verb {
             | Self::Forget
             | Self::AcceptLoss
             | Self::WaitSafe
+            | Self::Rebalance
             | Self::StopAll
             | Self::Leave
             | Self::Quit => false,
