@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use futures_util::future::{BoxFuture, join_all};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use statekeeper::{CallCounts, Node, NodeName, Status};
+use statekeeper::{CallCounts, Node, NodeName, Status, Vitals};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -24,6 +24,19 @@ const ASK_MAX: Duration = Duration::from_millis(400);
 
 /// For so long all who ask get the same answer, since each one costs a connection to each member.
 const FRESH: Duration = Duration::from_millis(200);
+
+/// The numbers of the vitals that members of 0.2.8 and earlier do not send, and that default to zero.
+const CAPACITY: [&str; 9] = [
+    "memory_used",
+    "memory_stored",
+    "memory_active",
+    "memory_after_failover",
+    "writes_refused",
+    "actors_max",
+    "state_max",
+    "busy",
+    "moves",
+];
 
 /// Lets the page kill, start and fill the other nodes of `--cluster`. Each error says why not, and what to do.
 pub trait Switches: Send + Sync {
@@ -138,7 +151,7 @@ impl Cluster {
                 "is_member": is_member,
                 "is_leaving": view.leaving.contains(name),
                 "switch": runs.map(|runs| if *runs { "kill" } else { "start" }),
-                "vitals": vitals,
+                "vitals": vitals.as_ref().map(known),
             })
         };
         let bounds = CallCounts::TIMES.iter().map(|time| time.as_micros() as u64);
@@ -153,6 +166,17 @@ impl Cluster {
             "nodes": join_all(names.into_iter().map(&describe)).await,
         })
     }
+}
+
+/// The vitals as JSON, with null for each number that the member's release does not report.
+fn known(vitals: &Vitals) -> Value {
+    let mut json = json!(vitals);
+    if vitals.state_max == 0 {
+        for field in CAPACITY {
+            json[field] = Value::Null;
+        }
+    }
+    json
 }
 
 async fn switch(
@@ -190,5 +214,21 @@ fn word(status: Status) -> &'static str {
         Status::Refusing => "refusing",
         Status::Suspended => "suspended",
         Status::Leaving => "leaving",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_of_an_older_release_shows_no_zeros_for_what_it_does_not_report() {
+        let told = |fields| known(&serde_json::from_value(fields).unwrap());
+        let old = told(json!({"awake": 3}));
+        assert_eq!(old["awake"], 3);
+        for field in ["memory_used", "memory_max", "actors_max", "moves"] {
+            assert_eq!(old.get(field), Some(&Value::Null), "{field}");
+        }
+        assert_eq!(told(json!({"state_max": 1}))["moves"], 0);
     }
 }

@@ -57,6 +57,7 @@ impl Collector for OfNode {
                 .encode_gauge(&1_i64)?;
         }
         gauges(&vitals, &mut to)?;
+        capacity(&vitals, &mut to)?;
         counters(&vitals, &mut to)?;
         calls(&vitals.calls, &mut to)
     }
@@ -131,6 +132,71 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     Ok(())
 }
 
+/// Memory, load, and the limits. A limit that the node does not have is left out.
+fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    for (name, help, value) in [
+        (
+            "memory_used_bytes",
+            "The memory that counts against the budget.",
+            Some(it.memory_used),
+        ),
+        ("memory_max_bytes", "The memory budget.", it.memory_max),
+        (
+            "memory_resident_bytes",
+            "The anonymous resident memory of the process.",
+            it.memory_resident,
+        ),
+        (
+            "memory_stored_bytes",
+            "Serialized states and replicas, with their dedup windows.",
+            Some(it.memory_stored),
+        ),
+        (
+            "memory_active_bytes",
+            "The memory that passivation would free.",
+            Some(it.memory_active),
+        ),
+        (
+            "memory_after_failover_bytes",
+            "The estimated use after the loss of the member that stores most.",
+            Some(it.memory_after_failover),
+        ),
+        (
+            "actors_max",
+            "The limit of actors and copies together.",
+            Some(it.actors_max),
+        ),
+        (
+            "busy_actors",
+            "Actors that were called in the last 30 s.",
+            Some(it.busy),
+        ),
+        (
+            "disk_max_bytes",
+            "The limit of the records on the disk.",
+            it.disk_max,
+        ),
+        (
+            "state_max_bytes",
+            "The limit of one serialized state.",
+            Some(it.state_max),
+        ),
+    ] {
+        if let Some(value) = value {
+            to.encode_descriptor(name, help, None, MetricType::Gauge)?
+                .encode_gauge(&(value as f64))?;
+        }
+    }
+    let help = "The largest serialized state of each type.";
+    let mut largest = to.encode_descriptor("largest_state_bytes", help, None, MetricType::Gauge)?;
+    for state in &it.largest_states {
+        largest
+            .encode_family(&[("type", &*state.server_type)])?
+            .encode_gauge(&(state.bytes as f64))?;
+    }
+    Ok(())
+}
+
 fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     for (name, help, count) in [
         (
@@ -144,6 +210,16 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             it.nodes_lost,
         ),
         ("crashes", "Crashes of servers on this node.", it.crashes),
+        (
+            "writes_refused",
+            "Writes that were refused for lack of memory.",
+            it.writes_refused,
+        ),
+        (
+            "moves",
+            "Actors that this node has handed to others.",
+            it.moves,
+        ),
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;

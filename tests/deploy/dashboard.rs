@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::support::cluster::Cluster;
 use crate::support::http::{Request, door, with_door};
 use crate::support::sandbox::Sandbox;
+use crate::support::wait_for;
 
 const DASHBOARD: &str = include_str!("../../examples/deploy/grafana.json");
 
@@ -50,8 +51,11 @@ fn metrics_of_a_node() -> String {
     cluster.wait_serving();
     assert_eq!(nodes[0].reward("player1", 1), "1");
     nodes[0].lines("wait_safe");
-    let response = Request::new("GET /metrics").send(door(&cluster.sandbox, "a"));
-    response.and_then(|mut it| it.text()).expect("the metrics")
+    wait_for("the node has measured its state", || {
+        let response = Request::new("GET /metrics").send(door(&cluster.sandbox, "a"));
+        let metrics = response.and_then(|mut it| it.text()).expect("the metrics");
+        metrics.contains("largest_state_bytes{").then_some(metrics)
+    })
 }
 
 fn names_in(metrics: &str) -> Names {

@@ -81,6 +81,39 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
 }
 
 #[test]
+fn metrics_and_the_cluster_show_each_limit_with_its_use() {
+    let mut config = statekeeper::config::Config::new("solo");
+    config.actors_max = 1_000;
+    let (runtime, node) = start_solo(Node::builder(config).memory_max(1 << 40));
+    let door = Door::open(&runtime, &node, |it| it);
+    door.call("small", r#"{"Add": [1]}"#);
+    for year in 2000..2050 {
+        door.call("large", &format!(r#"{{"Note": [{year}, 1]}}"#));
+    }
+    let ours = |name: &str| metric(&door, &format!("statekeeper_{name}"));
+    wait_until("both actors and the larger state count", || {
+        ours("busy_actors") == Some(2.0)
+            && ours(r#"largest_state_bytes{type="account"}"#) >= Some(200.0)
+            && ours("memory_stored_bytes") >= Some(200.0)
+            && ours("memory_used_bytes") >= ours("memory_stored_bytes")
+    });
+    let (_, glance) = door.ask("GET /cluster");
+    let vitals = &glance["nodes"][0]["vitals"];
+    for (name, field, value) in [
+        ("memory_max_bytes", "memory_max", Some(1_u64 << 40)),
+        ("actors_max", "actors_max", Some(1_000)),
+        ("state_max_bytes", "state_max", Some(4 << 20)),
+        ("writes_refused_total", "writes_refused", Some(0)),
+        ("moves_total", "moves", Some(0)),
+        ("disk_max_bytes", "disk_max", None),
+    ] {
+        assert_eq!(ours(name), value.map(|it| it as f64), "{name}");
+        assert_eq!(vitals[field], json!(value), "{field}");
+    }
+    assert_eq!(vitals["largest_states"][0]["server_type"], "account");
+}
+
+#[test]
 fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
     let (calls, (open, gate)) = (AtomicU8::new(0), mpsc::channel::<()>());
     let gate = Mutex::new(gate);

@@ -39,6 +39,7 @@ fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
 
     play_through_a_loss(&mut browser, &sandbox);
     call_an_odd_player(&mut browser, &sandbox, &address);
+    show_the_capacity(&mut browser);
     fit_a_phone(&mut browser);
     assert_eq!(browser.complaints, [""; 0]);
 
@@ -51,6 +52,7 @@ fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
     let log = File::create(sandbox.log_file("cluster")).expect("a log");
     let mut command = sandbox.command(PROGRAM);
     command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
+    command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
     let address = wait_for("the program tells the address of its page", || {
@@ -123,6 +125,20 @@ fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
         assert!(ended.stdout.contains(total), "{line}: {ended:?}");
         browser.wait_text("#state", total);
     }
+}
+
+fn show_the_capacity(browser: &mut Browser) {
+    let memory = ".usage[data-key=app_node2] [data-key=Memory]";
+    browser.wait_text(memory, "MiB of 2 GiB");
+    browser.wait_text(memory, "iB after a failover");
+    browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved away");
+    browser.wait_text(".gauge[data-key=player]", " B of 4 MiB");
+
+    // The next poll undoes this, so it is one expression.
+    let with_an_older_member =
+        "nodes.get([...nodes.keys()][0]).vitals.state_max = null; showCapacity();
+        [...document.querySelectorAll('.usage .name')].map(it => it.textContent)";
+    browser.wait(with_an_older_member, json!(["app_node2", "Largest states"]));
 }
 
 fn fit_a_phone(browser: &mut Browser) {
