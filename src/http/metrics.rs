@@ -158,7 +158,7 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "memory_after_failover_bytes",
-            "The estimated use after the loss of the member that stores most.",
+            "The estimated need without active actors, after the loss of the member that stores most.",
             Some(it.memory_after_failover),
         ),
         (
@@ -212,7 +212,7 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ("crashes", "Crashes of servers on this node.", it.crashes),
         (
             "writes_refused",
-            "Writes that were refused for lack of memory.",
+            "Writes that were refused at a limit of memory or of actors.",
             it.writes_refused,
         ),
         (

@@ -1,6 +1,12 @@
 //! The options and commands for memory and for rebalancing.
 
+use std::fs;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
 use crate::support::cluster::Cluster;
+use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
@@ -25,6 +31,27 @@ fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     check_totals(&book, &a);
 }
 
+/// Imports players whose states have a field of so many bytes, which they do not read. A node may refuse some.
+fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
+    let state = json!({"points": 1, "notes": "x".repeat(bytes)});
+    let line = |name| {
+        format!(
+            "{}\n",
+            json!({"type": "player", "key": name, "state": state})
+        )
+    };
+    let file = cluster.sandbox.path("large.jsonl");
+    fs::write(&file, String::from_iter(names.iter().map(line))).expect("a file");
+    let import = format!("import {}", file.display());
+    let ended = cluster
+        .sandbox
+        .run(&["--remsh", "a", "--eval", &import], "");
+    assert!(
+        ended.code == Some(0) || ended.stderr.contains("no room"),
+        "{ended:?}"
+    );
+}
+
 #[test]
 fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() {
     let cluster = Cluster::empty(Sandbox::calm());
@@ -43,6 +70,44 @@ fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() 
 }
 
 #[test]
+fn one_node_makes_the_cluster_refuse_growth_that_a_failover_would_have_no_room_for() {
+    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| {
+        let spec = spec.option("--memory-max", "64M").flag("--no-disk");
+        match spec.short() {
+            "c" => spec.flag("--reserve-for-failover"),
+            _ => spec,
+        }
+    });
+    let mut batches = 0..;
+    let alarm = wait_for("there is no room for a failover", || {
+        let names = load::players(&format!("large{}-", batches.next()?), 20);
+        import_large(&cluster, &names, 100_000);
+        let mut alarms = cluster
+            .nodes()
+            .into_iter()
+            .flat_map(|it| it.lines("alarms"));
+        alarms.find(|line| line.starts_with("no_failover_room"))
+    });
+    assert!(alarm.contains("are refused"), "{alarm}");
+}
+
+#[test]
+fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
+    let cluster = Cluster::calm(3);
+    let a = cluster.node("a");
+    import_large(&cluster, &["large".to_owned()], 3_500_000);
+    let is_raised = |line: &String| line.starts_with("state_near_limit");
+    wait_until("the alarm begins", || {
+        a.lines("alarms").iter().any(is_raised)
+    });
+    wait_until("a drill runs", || {
+        let report = a.lines("drill c");
+        assert!(!report[0].contains("state_near_limit"), "{report:?}");
+        report[0].starts_with("killed c@")
+    });
+}
+
+#[test]
 fn busy_players_move_by_themselves_after_the_given_time() {
     with_one_busy_node("1", |cluster| {
         let moves = || counter(&cluster.node("a").lines("counters"), "moves");
@@ -52,8 +117,20 @@ fn busy_players_move_by_themselves_after_the_given_time() {
 
 #[test]
 fn the_command_moves_busy_players_although_they_never_move_by_themselves() {
-    with_one_busy_node("never", |cluster| {
-        let a = cluster.node("a");
+    only_the_command_moves_players("never");
+}
+
+#[test]
+fn the_command_does_not_wait_for_the_given_time() {
+    only_the_command_moves_players("3600");
+}
+
+fn only_the_command_moves_players(rebalance_after: &str) {
+    with_one_busy_node(rebalance_after, |cluster| {
+        let (a, began) = (cluster.node("a"), Instant::now());
+        // By default they would move after 30 s.
+        let calm = Duration::from_secs(at_depth(0, 35, 35));
+        wait_until("the default time is over", || began.elapsed() >= calm);
         wait_until("all players are busy", || {
             counter(&a.lines("counters"), "busy") == 60
         });

@@ -130,7 +130,7 @@ fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
 fn show_the_capacity(browser: &mut Browser) {
     let memory = ".usage[data-key=app_node2] [data-key=Memory]";
     browser.wait_text(memory, "MiB of 2 GiB");
-    browser.wait_text(memory, "iB after a failover");
+    browser.wait_text(memory, "iB needed after a failover");
     browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved away");
     browser.wait_text(".gauge[data-key=player]", " B of 4 MiB");
 

@@ -287,7 +287,7 @@ pub(crate) struct Args {
     pub(crate) reserve_for_failover: bool,
 
     /// For how many seconds the membership must be stable before busy players move, to their callers or to nodes with less load; never:
-    /// they move only for the command 'rebalance' [default: 30]
+    /// they move only for the command 'rebalance', which counts when any node was started with it [default: 30]
     #[arg(
         long,
         value_name = "SECONDS|never",

@@ -189,7 +189,7 @@ impl Verb {
                 erlang: "counters().",
                 example: "counters",
                 about: "shows players, memory, queues and refusals",
-                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, the bytes of memory that it uses, may use (--memory-max) and would use after a failover, how many writes it has refused for lack of memory, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
             },
             Self::Alarms => Entry {
                 name: "alarms",
