@@ -309,7 +309,7 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
         Ok(rest.split(' ').next().unwrap_or_default().parse()?)
     };
     let (least, advised) = (mib_after("needs about ")?, mib_after("start it with ")?);
-    assert!((68..=75).contains(&least), "{said}");
+    assert!((72..=80).contains(&least), "{said}");
 
     // With the least, the cluster serves although it is full. With the advised budget, states grow.
     for (mib, grows) in [(least, false), (advised, true)] {

@@ -297,6 +297,7 @@ impl MembersActor {
         if s.complete == ALL && whole != ALL {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
             self.shared.parts[0].inbox.push(ToPart::Calm(epoch));
+            self.shared.memory().on_synced();
             self.step(
                 s,
                 Input::Synced {

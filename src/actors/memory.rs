@@ -121,6 +121,10 @@ impl Memory {
         lock(&self.state).ledger.install(me, view);
     }
 
+    pub(super) fn on_synced(&self) {
+        lock(&self.state).ledger.on_synced();
+    }
+
     pub(super) fn hear(&self, from: &NodeId, usage: Usage) {
         lock(&self.state).ledger.hear(from, usage);
     }

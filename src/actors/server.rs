@@ -24,7 +24,6 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::memory::NoRoom;
 use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry, TimerChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
@@ -241,14 +240,6 @@ impl<G: GenServer> AwakeServer<G> {
             return (of_retry(retry), Vec::new());
         }
         let now_ms = || this_node.calls.now_ms();
-        let admission = Admission {
-            instance,
-            this_node,
-            request,
-        };
-        if let Err(why) = admission.before(&live.backup) {
-            return (live.refuse(&admission, why), Vec::new());
-        }
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
                 instance.note_call(Some(Caller::of(request.id)));
@@ -286,12 +277,18 @@ impl<G: GenServer> AwakeServer<G> {
                 None => call::of_another_release(),
             }),
         };
-        let admitted = match &done {
-            Ok(done) => admission.after(&live.backup, &done.change, &done.timers),
-            Err(_) => admission.after(&live.backup, &Change::None, &[]),
+        let admission = Admission {
+            instance,
+            this_node,
+            request,
         };
-        if let Err(why) = admitted {
-            return (live.refuse(&admission, why), Vec::new());
+        if let Err(why) = admission.admit(&live.backup, done.as_ref().ok()) {
+            // The handler may have changed the state. The next call reads the backup.
+            discard(live.state.take());
+            return (
+                admission.refuse(&mut live.backup, done.ok(), why),
+                Vec::new(),
+            );
         }
         if instance.is_frugal() {
             discard(live.state.take());
@@ -420,18 +417,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
         };
         let data = self.backup.fail(request, &reply, failure, now_ms);
         (reply, data)
-    }
-
-    /// Refuses a request for lack of memory, and undoes what its handler has changed.
-    #[cold]
-    fn refuse(&mut self, admission: &Admission<'_>, why: NoRoom) -> Ran {
-        discard(self.state.take());
-        let reply = call::failed(&admission.refuse(why));
-        let now_ms = || admission.this_node.calls.now_ms();
-        let data = self
-            .backup
-            .fail(admission.request, &reply, Failure::NoRoom, now_ms);
-        Ran::Done { reply, data }
     }
 
     /// Runs the handler of the server type.

@@ -342,6 +342,7 @@ fn outcome(ran: &Ran) -> String {
             Ok(sum) => encoding::read::<i64>(sum).unwrap().to_string(),
             Err(_) => "failed".to_owned(),
         },
+        Ran::Read(_) => "read".to_owned(),
         Ran::Unknown => "unknown".to_owned(),
     }
 }

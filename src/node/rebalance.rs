@@ -36,7 +36,7 @@ pub enum RebalanceError {
     OlderRelease,
     /// A member does not serve, is leaving, or lacks copies.
     #[error(
-        "actors move only while all members serve and all copies are in place; see 'status', and ask again after 'wait_safe'"
+        "actors move only while all members serve and all copies are in place; see 'view', and ask again after 'wait_safe'"
     )]
     Unavailable,
     /// Actors were still moving after five minutes.

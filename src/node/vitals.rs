@@ -136,6 +136,7 @@ mod tests {
             text: "a text".to_owned(),
             since_ms: 23,
         };
+        let first_alarms = AlarmKind::ALL.iter().filter(|it| **it < AlarmKind::Other);
         let vitals = Vitals {
             is_ready: true,
             epoch: 1,
@@ -154,6 +155,10 @@ mod tests {
             disk_behind_ms: Some(14),
             disk_bytes: Some(15),
             calls: vec![calls],
+            alarms: first_alarms.map(alarm).collect(),
+            ..Vitals::default()
+        };
+        let with_memory = Vitals {
             alarms: AlarmKind::ALL.iter().map(alarm).collect(),
             memory_used: 24,
             memory_max: Some(25),
@@ -171,6 +176,7 @@ mod tests {
             }],
             busy: 35,
             moves: 36,
+            ..vitals.clone()
         };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
@@ -179,8 +185,11 @@ mod tests {
                 .unwrap()
         };
         // The name of the sample is the question, so that one is recorded, too.
-        check("vitals", &[(QUESTION, vitals)], write, |bytes| {
-            encoding::read(bytes).ok()
-        });
+        check(
+            "vitals",
+            &[(QUESTION, vitals), ("with memory", with_memory)],
+            write,
+            |bytes| encoding::read(bytes).ok(),
+        );
     }
 }

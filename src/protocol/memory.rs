@@ -153,6 +153,9 @@ pub struct Ledger {
     backups: usize,
     own: Account,
     peers: Vec<(NodeId, Account)>,
+    /// While a cluster that reserves takes over from a member: this node's share of the room that the takeover leaves. The reports do not
+    /// show the copies that are yet to come.
+    spare: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -168,6 +171,11 @@ struct Account {
 impl Ledger {
     /// Keeps the accounts of the active members of `view`.
     pub fn install(&mut self, me: &NodeId, view: &View) {
+        let has_shrunk = self.peers.iter().any(|(id, _)| !view.is_active(id));
+        if has_shrunk && self.reserves_for_failover() && self.spare.is_none() {
+            let rooms = self.usages().map(|it| self.failover_room(&it));
+            self.spare = rooms.min().map(|room| room / self.peers.len() as u64);
+        }
         let before = std::mem::take(&mut self.peers);
         let account = |id: &NodeId| before.iter().find(|(it, _)| it == id).map(|(_, it)| *it);
         let peers = view.active().filter(|id| *id != me);
@@ -175,6 +183,11 @@ impl Ledger {
             .map(|id| (id.clone(), account(id).unwrap_or_default()))
             .collect();
         (self.placement, self.backups) = (Placement::of(view), view.terms.backups as usize);
+    }
+
+    /// Notes that all copies are in place.
+    pub fn on_synced(&mut self) {
+        self.spare = None;
     }
 
     /// Takes a sample of this node, and decides its [`Usage::refuses_copies`].
@@ -214,7 +227,7 @@ impl Ledger {
         let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
         let accounts: smallvec::SmallVec<[_; 4]> =
             accounts.filter(|it| it.usage.is_some()).collect();
-        if accounts.iter().any(|it| it.is_full) {
+        if self.spare == Some(0) || accounts.iter().any(|it| it.is_full) {
             return Err(NoRoom::Full);
         }
         if accounts.iter().any(|it| it.credit == 0) {
@@ -223,6 +236,7 @@ impl Ledger {
         for account in accounts {
             account.credit = account.credit.saturating_sub(bytes);
         }
+        self.spare = self.spare.map(|it| it.saturating_sub(bytes));
         Ok(())
     }
 
@@ -263,7 +277,7 @@ impl Ledger {
         self.usages().any(|it| it.reserves_for_failover)
     }
 
-    /// Whether a member is near the mark at which nothing may grow.
+    /// Whether a member is near the mark at which not even a dedup window may grow.
     pub fn is_exhausted(&self) -> bool {
         self.usages().any(|it| it.hard_room() < it.mark(TIGHT))
     }

@@ -2,6 +2,7 @@
 
 mod calls;
 mod later;
+mod load;
 pub(crate) mod recorded;
 mod samples;
 mod stored;

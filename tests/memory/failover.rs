@@ -35,6 +35,9 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
         }
     }
     assert!(!backed_up.is_empty());
+    let with_id =
+        text(&survivors[0], *unbacked.first().ok_or("all have a backup")?).with_id("write");
+    assert_eq!(set(&with_id, 'b', BYTES).await, Err(CallError::Full));
     let deleted = unbacked.pop().ok_or("all have a backup")?;
     assert!(text(&survivors[0], deleted).delete().await?);
     stored.extend(unbacked);

@@ -1,15 +1,16 @@
 //! Decides whether the cluster has the memory for what a request has written. The actor asks before it commits, so a refused write
 //! reaches no keeper.
 
-use crate::call::{CallFailure, Operation, Passing};
+use crate::call::{self, CallFailure, Passing};
 use crate::error::CallError;
 use crate::log::warn;
-use crate::protocol::engine::{Request, SLOT_BYTES};
+use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
-use crate::protocol::part::{Backup, Change, TimerChange};
+use crate::protocol::part::{Backup, Change, Failure};
 
 use super::super::instance::Instance;
 use super::super::part::ThisNode;
+use super::Done;
 
 /// One request at its actor.
 pub(super) struct Admission<'a> {
@@ -19,59 +20,67 @@ pub(super) struct Admission<'a> {
 }
 
 impl Admission<'_> {
-    /// Admits a request before it is handled. One with the id of a client makes a version however it ends.
+    /// Takes the credit for the version that a handled request would make. `done` is none if the request has failed.
     #[inline]
-    pub(super) fn before(&self, backup: &Backup) -> Result<(), NoRoom> {
-        let is_delete = || Operation::read(self.request.call()) == Some(Operation::Delete);
-        let is_tight = self.this_node.memory.is_exhausted() || self.lacks_copy();
-        if !self.request.once || !is_tight || is_delete() {
-            return Ok(());
-        }
-        self.admit(SLOT_BYTES + backup.state().map_or(0, |it| it.len()))
-    }
-
-    /// Admits the change that a request has made.
-    #[inline]
-    pub(super) fn after(
-        &self,
-        backup: &Backup,
-        change: &Change,
-        timers: &[TimerChange],
-    ) -> Result<(), NoRoom> {
-        let is_write =
-            matches!(change, Change::State(_)) || !timers.is_empty() || backup.is_ringing();
-        if !is_write || matches!(change, Change::Deleted) {
+    pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
+        let (change, timers, reply) = match done {
+            Some(done) => (&done.change, &done.timers[..], done.reply.len()),
+            None => (&Change::None, &[][..], 0),
+        };
+        let memory = &self.this_node.memory;
+        let is_write = matches!(change, Change::State(_)) || !timers.is_empty();
+        let makes_version = is_write || self.request.once || backup.is_ringing();
+        if !makes_version || matches!(change, Change::Deleted) {
             return Ok(());
         }
         let first_copy = match backup.state() {
-            Some(state) if self.lacks_copy() => SLOT_BYTES + state.len(),
-            Some(_) => 0,
-            None => SLOT_BYTES,
+            Some(state) if memory.is_degraded() && self.instance.lacks_copy() => {
+                SLOT_BYTES + state.len()
+            }
+            None if is_write => SLOT_BYTES,
+            Some(_) | None => 0,
         };
-        match first_copy + backup.growth(change, timers) {
+        // Short replies count only at the very limit, so that writes that do not grow go on.
+        let window = match self.request.has_id() {
+            true if self.request.once && memory.is_exhausted() => reply + 1,
+            true => backup.growth_by_reply(reply),
+            false => 0,
+        };
+        match first_copy + window + backup.growth(change, timers) {
             0 => Ok(()),
-            bytes => self.admit(bytes),
+            bytes => memory.admit(&self.instance.key, bytes),
         }
     }
 
-    /// Counts and logs a refusal, and returns what the client gets.
+    /// The outcome of a request that is not admitted. One that has only read is answered all the same, although its id is not backed up:
+    /// clients that retry give an id to each call.
     #[cold]
-    pub(super) fn refuse(&self, why: NoRoom) -> CallFailure {
-        if why == NoRoom::NoCredit {
-            return CallFailure::Passing(Passing::Overloaded);
+    pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoRoom) -> Ran {
+        let (memory, now_ms) = (&self.this_node.memory, || self.this_node.calls.now_ms());
+        let is_read = |done: &Done| {
+            let has_effects =
+                !done.timers.is_empty() || !done.casts.is_empty() || backup.is_ringing();
+            // A late copy of a refused call must not be carried out.
+            matches!(done.change, Change::None) && !has_effects && !call::is_refusal(&done.reply)
+        };
+        if let Some(Done { reply, .. }) = done.filter(|it| why == NoRoom::Full && is_read(it)) {
+            if !memory.is_exhausted() {
+                backup.remember_read(self.request, &reply, now_ms);
+            }
+            return Ran::Read(reply);
         }
-        self.this_node.memory.count_refusal();
-        if let Some(suppressed) = self.this_node.throttles.refused.pass() {
-            warn!(node = %self.this_node.name, suppressed, "{}", CallError::Full);
-        }
-        CallFailure::Passing(Passing::Full)
-    }
-
-    fn lacks_copy(&self) -> bool {
-        self.this_node.memory.is_degraded() && self.instance.lacks_copy()
-    }
-
-    fn admit(&self, bytes: usize) -> Result<(), NoRoom> {
-        self.this_node.memory.admit(&self.instance.key, bytes)
+        let failure = match why {
+            NoRoom::NoCredit => Passing::Overloaded,
+            NoRoom::Full => {
+                memory.count_refusal();
+                if let Some(suppressed) = self.this_node.throttles.refused.pass() {
+                    warn!(node = %self.this_node.name, suppressed, "{}", CallError::Full);
+                }
+                Passing::Full
+            }
+        };
+        let reply = call::failed(&CallFailure::Passing(failure));
+        let data = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
+        Ran::Done { reply, data }
     }
 }

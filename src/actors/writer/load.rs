@@ -77,8 +77,8 @@ impl Thread {
     }
 }
 
-/// The percentage of the budget that a cold start may fill.
-const FILLED_MAX: u64 = 97;
+/// The percentage of the budget that a cold start may fill, and the one up to which the node then takes calls with ids.
+const FILLED: (u64, u64) = (97, 92);
 
 /// The process is measured again after so many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
@@ -130,7 +130,7 @@ impl<'a> Scale<'a> {
             self.unmeasured = 0;
             let counted = self.before + stocks.bytes();
             let used = memory.resident().unwrap_or(counted);
-            if used > budget / 100 * FILLED_MAX {
+            if used > budget / 100 * FILLED.0 {
                 self.overhead = Some(used.saturating_sub(counted));
                 let stocks = std::mem::replace(stocks, Stocks::new()).0;
                 for (key, bytes) in stocks.into_iter().flat_map(Stock::into_sizes) {
@@ -150,10 +150,7 @@ impl<'a> Scale<'a> {
         let ((_, budget), needed) = (self.limit?, self.before + self.overhead?);
         // An allocator rounds each size up, by an eighth at most.
         let needed = needed + needed.saturating_sub(budget) / 8;
-        let (least, advised) = (
-            Mib(needed / FILLED_MAX * 100),
-            Mib(needed / PASSIVATE * 100),
-        );
+        let (least, advised) = (Mib(needed / FILLED.1 * 100), Mib(needed / PASSIVATE * 100));
         Some(format!(
             "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too",
             Mib(budget)

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::super::platform::Platform;
+use super::super::platform::{Platform, Rebalancing};
 use super::disk::stop_together;
 use crate::actors::journal::TARGET;
 use crate::actors::shared::Shared;
@@ -85,6 +85,9 @@ fn in_force(config: &Config, platform: &Platform) -> String {
     let unusual = unusual.map(|(mine, _)| mine);
     let all = shared.into_iter().chain(unusual).chain(told(platform));
     let mut texts: Vec<String> = all.map(|(name, value)| format!("{name} {value}")).collect();
+    if platform.budget.reserves_for_failover {
+        texts.push("--reserve-for-failover".to_owned());
+    }
     if config.guardian.is_none() {
         texts.push("--no-guardian".to_owned());
     }
@@ -99,11 +102,20 @@ fn told(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     let begin_with = Some(platform.begin_with).filter(|nodes| *nodes > 0);
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
     let limit = Some(platform.disk.limit).filter(|limit| *limit != Limit::DEFAULT);
+    let rebalancing = platform.rebalancing.map(|it| match it {
+        Rebalancing::After(time) => time.as_secs().to_string(),
+        Rebalancing::OnRequest => "never".to_owned(),
+    });
     let options = [
         ("--begin-with", begin_with.map(|nodes| nodes.to_string())),
         ("--advertise", platform.advertise.clone()),
         ("--zone", zone.cloned()),
         ("--disk-max", limit.map(|limit| limit.0.to_string())),
+        (
+            "--memory-max",
+            platform.budget.bytes.map(|it| it.to_string()),
+        ),
+        ("--rebalance-after", rebalancing),
     ];
     let given = options.into_iter();
     given.filter_map(|(name, value)| Some((name, value?)))
@@ -148,6 +160,15 @@ mod tests {
         assert_eq!(
             in_force(&config, &platform),
             format!("{shared} --connect a,b --idle 5 --begin-with 3 --zone east")
+        );
+        platform.budget.bytes = Some(1 << 30);
+        platform.budget.reserves_for_failover = true;
+        platform.rebalancing = Some(Rebalancing::OnRequest);
+        let line = in_force(&config, &platform);
+        assert!(
+            line.ends_with(
+                "--memory-max 1073741824 --rebalance-after never --reserve-for-failover"
+            )
         );
         let small = in_force(&Config::within(1 << 30, "a"), &Platform::default());
         assert!(small.contains("--awake-max 21845"), "{small}");

@@ -409,6 +409,8 @@ pub enum Ran {
         /// The state to back up.
         data: Option<Blob>,
     },
+    /// Handled for the first time, and nothing changed. The request has the id of a client, but there is no memory to back that up.
+    Read(Blob),
     /// Not handled: an earlier try may have been carried out, and the server has forgotten whether it was.
     Unknown,
 }
@@ -684,6 +686,7 @@ impl Ran {
     pub fn weight(&self) -> usize {
         let bytes = match self {
             Self::Done { reply, data } => reply.len() + data.as_ref().map_or(0, |d| d.len()),
+            Self::Read(reply) => reply.len(),
             Self::Unknown => 0,
         };
         REQUEST_BYTES + bytes

@@ -84,8 +84,10 @@ impl Owner<'_> {
 
     /// Replicates the new state, and queues the reply until all keepers have it.
     fn record(&mut self, leased: bool, pending: Pending, ran: Ran, out: &mut dyn Effects) {
-        let Ran::Done { reply, data } = ran else {
-            return self.books.finish(pending, Answer::Unknown, out);
+        let (reply, data, is_first_read) = match ran {
+            Ran::Done { reply, data } => (reply, data, false),
+            Ran::Read(reply) => (reply, None, true),
+            Ran::Unknown => return self.books.finish(pending, Answer::Unknown, out),
         };
         let (changed, planted) = (data.is_some(), self.cx.planted);
         if planted.has(Defect::DedupReplyAtOnce) && pending.request().again && !changed {
@@ -95,7 +97,7 @@ impl Owner<'_> {
             self.own.write(data);
         }
         // A request with the id of a client makes a version, unless it is a retry.
-        let is_read = !changed && !pending.request().once;
+        let is_read = is_first_read || !changed && !pending.request().once;
         let handled = self.books.hold_reply(pending, self.own.ver, is_read, reply);
         self.own.waiting_mut().push_back(handled);
         if changed {

@@ -47,6 +47,9 @@ pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
 pub use stock::Stock;
 
+/// By so many bytes a record may always grow. A forwarded call adds its reply to the dedup window, also if its state does not grow.
+const WINDOW_GROWTH_MAX: usize = 256;
+
 /// How many slots of each kind a part has, blanks aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Holdings {
@@ -203,7 +206,7 @@ impl Slots {
         is_full && self.get(key).is_none_or(is_left_over)
     }
 
-    /// Whether there is memory for this copy: see `room.rs`. One that takes no more than the slot does always fits.
+    /// Whether there is memory for this copy: see `room.rs`. One that takes hardly more than the slot does always fits.
     #[inline]
     pub(super) fn has_room_for(
         &self,
@@ -217,7 +220,7 @@ impl Slots {
             return true;
         }
         match self.inventory.table().find(key.0).map(Slot::data) {
-            Some(kept) if copied.data.len() <= kept.len() => true,
+            Some(kept) if copied.data.len() <= kept.len() + WINDOW_GROWTH_MAX => true,
             kept => takes(kept.is_none() && !is_awaited && !is_blank(copied.data)),
         }
     }

@@ -21,15 +21,17 @@ fn usage(stored: u64) -> Usage {
     }
 }
 
+fn view(members: usize) -> View {
+    View {
+        members: (0..members).map(|it| Member::new(id(it), "")).collect(),
+        ..View::alone(ClusterId(1), Member::new(id(0), ""))
+    }
+}
+
 /// The ledger of the first of these members.
 fn ledger(usages: &[Usage]) -> Ledger {
-    let members = Vec::from_iter((0..usages.len()).map(|it| Member::new(id(it), "")));
-    let view = View {
-        members: members.clone(),
-        ..View::alone(ClusterId(1), members[0].clone())
-    };
     let mut ledger = Ledger::default();
-    ledger.install(&id(0), &view);
+    ledger.install(&id(0), &view(usages.len()));
     for (number, usage) in usages.iter().enumerate().skip(1) {
         ledger.hear(&id(number), *usage);
     }
@@ -115,6 +117,31 @@ fn the_alarm_for_a_failover_comes_long_before_the_refusal_unless_a_member_reserv
         ledger(&[crowded, crowded, reserving]).admit(&key, 1),
         Err(NoRoom::Full)
     );
+}
+
+#[test]
+fn growth_during_a_failover_does_not_take_the_room_that_was_reserved_for_it() {
+    let reserving = Usage {
+        reserves_for_failover: true,
+        ..usage(500_000)
+    };
+    let mut ledger = ledger(&[reserving; 3]);
+    ledger.install(&id(0), &view(2));
+    ledger.hear(
+        &id(1),
+        Usage {
+            sample: 2,
+            ..reserving
+        },
+    );
+    ledger.sample(reserving);
+    let key = key(&ledger, 0, true);
+    assert_eq!(
+        [ledger.admit(&key, 10_000), ledger.admit(&key, 1)],
+        [Ok(()), Err(NoRoom::Full)]
+    );
+    ledger.on_synced();
+    assert_eq!(ledger.admit(&key, 1), Ok(()));
 }
 
 #[test]

@@ -243,6 +243,29 @@ impl Backup {
         self.record(request, reply, change, timers, false, now_ms)
     }
 
+    /// Remembers a request that changed nothing, but makes no version for the id of its client. A long reply is not remembered.
+    pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
+        if !is_long(reply.len()) {
+            if self.ring.is_aging() {
+                self.ring.pass(now_ms());
+            }
+            self.ring
+                .remember(request.ids(), reply, self.ring_len.into());
+            self.is_ahead = true;
+        }
+    }
+
+    /// By how many bytes a long reply would grow the dedup window, where it replaces the last long one. 0 for a short reply.
+    pub fn growth_by_reply(&self, reply: usize) -> usize {
+        match is_long(reply) {
+            true => self
+                .ring
+                .weight_with(reply)
+                .saturating_sub(self.ring.weight_with(0)),
+            false => 0,
+        }
+    }
+
     /// Remembers that a request failed with this reply. Returns the new version of the backup, if there is one. If the backup has no room
     /// for the reply, a copy of the request is carried out.
     pub fn fail(

@@ -33,7 +33,7 @@ impl Stateless {
                 self.keys.insert(key.clone());
             }
             // Its first call may have failed.
-            Ran::Done { data: None, .. } => self.look_at(key, engine),
+            Ran::Done { data: None, .. } | Ran::Read(_) => self.look_at(key, engine),
             Ran::Done { .. } | Ran::Unknown => {}
         }
     }

@@ -9,9 +9,7 @@ use crate::protocol::disks::{Folder, Found, Note, Progress};
 use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
-use crate::protocol::load::{Activity, NodeLoad};
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
-use crate::protocol::memory::Usage;
 use crate::protocol::site::Site;
 use crate::protocol::types::{
     FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
@@ -36,7 +34,7 @@ fn member(name: &str) -> Member {
 }
 
 /// A member that says where it runs.
-fn somewhere(name: &str) -> Member {
+pub(super) fn somewhere(name: &str) -> Member {
     let site = Site {
         zone: 300,
         machine: u64::MAX,
@@ -74,42 +72,6 @@ pub(super) fn restored_view() -> View {
         is_lossy: true,
         ..Restored::default()
     })
-}
-
-/// A view that has admitted a newcomer before the copies of a lost member were replaced.
-fn degraded_view() -> View {
-    let member = Member {
-        reports_load: true,
-        ..somewhere("a@h")
-    };
-    let mut view = View::alone(ClusterId(1), member.clone());
-    view.set_vanished(vec![(id("b@h"), member.site), (id("c@h"), None)]);
-    view
-}
-
-fn load() -> NodeLoad {
-    NodeLoad {
-        memory: Usage {
-            sample: 1,
-            budget: 1 << 40,
-            resident: 3,
-            used: 4,
-            active: 5,
-            stored: 6,
-            reserve: 7,
-            refuses_copies: true,
-            reserves_for_failover: false,
-        },
-        actors: Activity {
-            busy: vec![(Kind::of("room"), 8)],
-            is_available: true,
-            is_stable: false,
-            release: 9,
-            moves: 10,
-            asks: 11,
-            answers: 12,
-        },
-    }
 }
 
 pub(super) fn folder() -> Folder {
@@ -492,25 +454,6 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
                 can_wait: true,
                 disk: None,
                 load: None,
-            },
-        ),
-        (
-            "Ping: load",
-            members::Msg::Ping {
-                epoch,
-                sent,
-                unheard: Vec::new(),
-                pong: None,
-                can_wait: false,
-                disk: None,
-                load: Some(Box::new(load())),
-            },
-        ),
-        (
-            "ViewIs: degraded",
-            members::Msg::ViewIs {
-                view: degraded_view(),
-                asked: epoch,
             },
         ),
         ("Ping: disk", ping_with(progress())),

@@ -1,0 +1,65 @@
+//! The messages about the load of the members, for `recorded.rs`.
+
+use super::super::*;
+use super::recorded::check;
+use super::samples::{id, somewhere};
+use crate::protocol::load::{Activity, NodeLoad};
+use crate::protocol::memory::Usage;
+use crate::protocol::types::{Member, Millis};
+use crate::protocol::view::View;
+
+/// A view that has admitted a newcomer before the copies of a lost member were replaced.
+fn degraded_view() -> View {
+    let member = Member {
+        reports_load: true,
+        ..somewhere("a@h")
+    };
+    let mut view = View::alone(ClusterId(1), member.clone());
+    view.set_vanished(vec![(id("b@h"), member.site), (id("c@h"), None)]);
+    view
+}
+
+fn load() -> NodeLoad {
+    NodeLoad {
+        memory: Usage {
+            sample: 1,
+            budget: 1 << 40,
+            resident: 3,
+            used: 4,
+            active: 5,
+            stored: 6,
+            reserve: 7,
+            refuses_copies: true,
+            reserves_for_failover: false,
+        },
+        actors: Activity {
+            busy: vec![(Kind::of("room"), 8)],
+            is_available: true,
+            is_stable: false,
+            release: 9,
+            moves: 10,
+            asks: 11,
+            answers: 12,
+        },
+    }
+}
+
+#[test]
+fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
+    let epoch = Epoch(300);
+    let ping = members::Msg::Ping {
+        epoch,
+        sent: Millis(70_000),
+        unheard: Vec::new(),
+        pong: None,
+        can_wait: false,
+        disk: None,
+        load: Some(Box::new(load())),
+    };
+    let (view, asked) = (degraded_view(), epoch);
+    let samples = [
+        ("Ping: load", ping),
+        ("ViewIs: degraded", members::Msg::ViewIs { view, asked }),
+    ];
+    check("load", &samples, control, |bytes| read_control(bytes).ok());
+}
