@@ -111,6 +111,8 @@ defects! {
     MoveForgetsWatchers,
     /// A read does not wait for a keeper that refuses copies, although no member was lost.
     ReadWithoutLoss,
+    /// The barrier does not wait for a version that a client has read while a keeper refused it.
+    BarrierSkipsRead,
     /// The reply to a write does not wait for a keeper that refuses copies.
     WriteWithoutKeeper,
     /// A full member drops a surplus record before its new holders have acknowledged it.
@@ -310,7 +312,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 100);
+        assert_eq!(Defect::ALL.len(), 101);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

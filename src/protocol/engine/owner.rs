@@ -142,6 +142,9 @@ impl Owner<'_> {
         };
         let next = |own: &Own| own.waiting.iter().position(|it| may_leave(own, it));
         while let Some(handled) = next(&self.own).and_then(|at| self.own.waiting_mut().remove(at)) {
+            if !planted.has(Defect::BarrierSkipsRead) {
+                self.own.sync_up_to(handled.ver());
+            }
             self.books.send_reply(handled, out);
         }
     }

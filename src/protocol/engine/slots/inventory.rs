@@ -322,6 +322,11 @@ impl Owned<'_> {
         true
     }
 
+    /// Lets the barrier wait for this version of an unsettled key, too.
+    pub(crate) fn sync_up_to(&mut self, ver: u64) {
+        self.own.sync_ver = self.own.sync_ver.max(ver);
+    }
+
     /// Lists the key, so that the owner looks at it again.
     pub(crate) fn list_as_lagging(&mut self, tick: u64) {
         let listed = &mut self.own.listed;

@@ -1,0 +1,64 @@
+//! Tests what a shard does when members lack memory.
+
+use super::Room;
+use crate::protocol::engine::tests::*;
+use crate::protocol::engine::{Answer, Effect, Input};
+use crate::protocol::view::View;
+
+/// Tells the shard that these members refuse copies. So they are full, too.
+fn refuse(part: &mut Fixture, names: &[&str]) -> Vec<Effect> {
+    let ids = Vec::from_iter(names.iter().map(|name| id(name)));
+    let room = Room {
+        full: ids.clone(),
+        refusing: ids,
+        ..Room::default()
+    };
+    part.step(Input::Room(Box::new(room)))
+}
+
+/// The owner a, whose keeper b is gone after these views. The next keeper c refuses copies.
+fn degraded(views: &[View]) -> Fixture {
+    let mut part = Fixture::owner_of_an_unacked_version();
+    part.acked("b@h", 1);
+    refuse(&mut part, &["c@h"]);
+    for view in views {
+        part.step(Input::Install(view.clone()));
+    }
+    part
+}
+
+fn answers_a_read(part: &mut Fixture) -> bool {
+    part.ask(9, request(9));
+    answers(&part.ran("read", None)) == [reply(9, "read")]
+}
+
+#[test]
+fn a_home_refuses_a_new_key_that_a_full_member_would_store() {
+    let mut part = Fixture::of("a@h");
+    refuse(&mut part, &["b@h"]);
+    assert_eq!(answers(&part.ask(1, request(1))), [(1, Answer::Full)]);
+    assert_eq!(part.engine.stored_bytes(), 0);
+}
+
+#[test]
+fn a_keeper_without_room_takes_only_the_keys_that_it_has() {
+    let mut part = Fixture::of("b@h");
+    refuse(&mut part, &["b@h"]);
+    assert_eq!(part.put("a@h", 1, 1, "1"), []);
+    refuse(&mut part, &[]);
+    part.put("a@h", 1, 1, "1");
+    refuse(&mut part, &["b@h"]);
+    assert_eq!(sent_to("a@h", &part.put("a@h", 1, 2, "22")).len(), 1);
+}
+
+#[test]
+fn the_barrier_waits_for_the_version_that_a_degraded_read_has_seen() {
+    let mut part = degraded(&[view(2, &["a@h", "c@h"])]);
+    part.ask(2, request(2));
+    assert_eq!(answers(&part.ran("two", Some("2"))), []);
+    assert!(answers_a_read(&mut part));
+    part.acked("c@h", 1);
+    assert!(!part.engine.done_sent());
+    assert_eq!(answers(&part.acked("c@h", 2)), [reply(2, "two")]);
+    assert!(part.engine.done_sent());
+}
