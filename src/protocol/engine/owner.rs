@@ -17,6 +17,9 @@ use super::server;
 use super::slots::{Own, Owned, PREFETCHED, Slot, Slots, Swept};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
+use crate::protocol::growing;
+use crate::protocol::ring::Known;
+use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// The owner of one key, with all that it may touch.
@@ -97,7 +100,9 @@ impl Owner<'_> {
             self.own.write(data);
         }
         // A request with the id of a client makes a version, unless it is a retry.
-        let is_read = is_first_read || !changed && !pending.request().once;
+        let request = pending.request();
+        let may_be_write = changed || request.once || request.again && self.may_remember(request);
+        let is_read = is_first_read || !may_be_write;
         let handled = self.books.hold_reply(pending, self.own.ver, is_read, reply);
         self.own.waiting_mut().push_back(handled);
         if changed {
@@ -108,6 +113,13 @@ impl Owner<'_> {
             self.send_replies(leased, out);
         }
         self.shed(out);
+    }
+
+    /// Whether the dedup window may have this request, which then may have been a write.
+    #[cold]
+    fn may_remember(&self, request: &Request) -> bool {
+        let is_new = |it: Snapshot| it.ring.judge(request.ids(), self.cx.planted) == Known::New;
+        !self.own.data.is_empty() && !growing::read(&self.own.data).is_ok_and(is_new)
     }
 
     /// Sends the replies whose version every keeper has, if this node may answer.

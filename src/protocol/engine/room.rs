@@ -9,7 +9,7 @@
 //! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies. It needs
 //!   so many copies that their loss, together with the members that are lost already, would be reported as a possible loss. So a version
 //!   that a client has read never vanishes silently. The members forget a loss only when a barrier is complete, and the owner is not done
-//!   before its keepers have the version that was read. A write still waits for all keepers.
+//!   before its keepers have the version that was read. A write still waits for all keepers, and so does its retry.
 //!   So does a read if nobody is lost, or if the owner has got the key after it was done.
 //! - *A full member drops its surplus records before the barrier*, or a new member would not help: see `slots/sweep.rs`.
 //!

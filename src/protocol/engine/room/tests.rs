@@ -2,7 +2,9 @@
 
 use super::Room;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input};
+use crate::protocol::engine::{Answer, Effect, Input, Ran, Request};
+use crate::protocol::part::{Backup, Change};
+use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
 
 /// Tells the shard that these members refuse copies. So they are full, too.
@@ -61,4 +63,40 @@ fn the_barrier_waits_for_the_version_that_a_degraded_read_has_seen() {
     assert!(!part.engine.done_sent());
     assert_eq!(answers(&part.acked("c@h", 2)), [reply(2, "two")]);
     assert!(part.engine.done_sent());
+}
+
+#[test]
+fn the_retry_of_a_write_waits_for_the_keeper_and_that_of_a_read_does_not() {
+    let mut part = Fixture::of("a@h");
+    part.ask(1, request(1));
+    let mut backup = Backup::read(&[], 0).expect("it is new");
+    let written = backup.write(
+        &request(1),
+        b"one",
+        Change::State(data("1")),
+        Vec::new(),
+        || 0,
+    );
+    let ran = Ran::Done {
+        reply: data("one"),
+        data: written.expect("it has room"),
+    };
+    part.step(Input::Ran {
+        key: part.key.clone(),
+        gen_: Epoch(1),
+        ran,
+    });
+    part.acked("b@h", 1);
+    refuse(&mut part, &["c@h"]);
+    part.step(Input::Install(view(2, &["a@h", "c@h"])));
+    for (n, answered) in [(1, 0), (2, 1)] {
+        part.ask(
+            n,
+            Request {
+                again: true,
+                ..request(n.into())
+            },
+        );
+        assert_eq!(answers(&part.ran("again", None)).len(), answered);
+    }
 }
