@@ -137,7 +137,7 @@ impl Engine {
     /// Ends every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
-            self.cx.lost.clear();
+            self.cx.lost.restart(self.cx.layout.view());
             self.cx.barrier.say_done(&self.cx.layout, out);
             self.try_complete(out);
         }

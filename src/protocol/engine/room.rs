@@ -60,35 +60,44 @@ impl Room {
 
 /// The members that were lost since this node last said that its copies are in place.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Lost(Vec<(NodeId, Option<Site>)>);
+pub(super) struct Lost {
+    members: Vec<(NodeId, Option<Site>)>,
+    /// The leavers that may have handed over. Any other one is lost when it goes, since no barrier is complete without this node.
+    may_have_left: Vec<NodeId>,
+}
 
 impl Lost {
     /// Notes the losses between two views, as `members/copies.rs` does. `is_restored`: whether `view` goes on from the disks.
     pub(super) fn install(&mut self, before: &View, view: &View, is_restored: bool) {
         if let Some(restored) = view.restored().filter(|_| is_restored) {
-            self.0 = Vec::from_iter(restored.missing.iter().map(|id| (id.clone(), None)));
+            self.restart(view);
+            self.members
+                .extend(restored.missing.iter().map(|id| (id.clone(), None)));
         } else if before.cluster != view.cluster {
-            self.0 = view.vanished().to_vec();
+            self.restart(view);
+            self.members.extend_from_slice(view.vanished());
         } else {
-            let members = before.members.iter();
-            let gone = members.filter(|it| before.is_active(&it.id) && !view.contains(&it.id));
-            self.0.extend(gone.map(|it| (it.id.clone(), it.site)));
+            let is_lost = |id| !view.contains(id) && !self.may_have_left.contains(id);
+            let gone = before.members.iter().filter(|it| is_lost(&it.id));
+            self.members.extend(gone.map(|it| (it.id.clone(), it.site)));
         }
     }
 
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
+    /// Forgets all losses before that view.
+    pub(super) fn restart(&mut self, view: &View) {
+        self.members.clear();
+        self.may_have_left.clone_from(&view.leaving);
     }
 
     /// Whether the members would report a possible loss if `holders` were lost, too.
     pub(super) fn would_report(&self, layout: &Layout, holders: &[&NodeId]) -> bool {
         let members = layout.view().members.iter().map(|it| (&it.id, it.site));
-        let lost = || self.0.iter().map(|(_, site)| *site);
+        let lost = || self.members.iter().map(|(_, site)| *site);
         let held = members.clone().filter(|(id, _)| holders.contains(id));
         let gone: Option<Vec<Site>> = held.map(|(_, site)| site).chain(lost()).collect();
         let all: Option<Vec<Site>> = members.map(|(_, site)| site).chain(lost()).collect();
         let sites = gone.zip(all);
-        self.0.len() + holders.len() > layout.backups()
+        self.members.len() + holders.len() > layout.backups()
             && !sites.is_some_and(|(gone, all)| site::stands(layout.backups(), &gone, &all))
     }
 }

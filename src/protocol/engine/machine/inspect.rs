@@ -112,7 +112,7 @@ impl Engine {
         self.cx.barrier.forget_history(self.slots.has_blanks());
         self.forwards.forget_history();
         if self.cx.room.refusing.is_empty() && !self.view().shares_load() {
-            self.cx.lost.clear();
+            self.cx.lost = Default::default();
         }
         if self.slots.timers().is_empty() {
             self.suspects.forget_losses();

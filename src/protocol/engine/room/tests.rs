@@ -100,3 +100,29 @@ fn the_retry_of_a_write_waits_for_the_keeper_and_that_of_a_read_does_not() {
         assert_eq!(answers(&part.ran("again", None)).len(), answered);
     }
 }
+
+#[test]
+fn a_leaver_that_could_not_hand_over_counts_as_lost() {
+    let leaves = leaving(2, &["a@h", "b@h", "c@h"], &["b@h"]);
+    let mut part = degraded(&[leaves, view(3, &["a@h", "c@h"])]);
+    assert!(answers_a_read(&mut part));
+}
+
+#[test]
+fn a_leaver_that_may_have_handed_over_is_no_loss() {
+    let names = ["a@h", "b@h", "c@h", "d@h"];
+    let mut part = Fixture::in_view(
+        "a@h",
+        view(1, &names[..3]),
+        ranked(&["a@h", "b@h", "d@h", "c@h"]),
+    );
+    part.ask(1, request(1));
+    part.ran("one", Some("1"));
+    part.step(Input::Install(leaving(2, &names[..3], &["b@h"])));
+    part.acked("c@h", 1);
+    assert!(part.engine.done_sent());
+    refuse(&mut part, &["d@h"]);
+    part.step(Input::Install(leaving(3, &names, &["b@h"])));
+    part.step(Input::Install(view(4, &["a@h", "c@h", "d@h"])));
+    assert!(!answers_a_read(&mut part));
+}
