@@ -42,6 +42,9 @@
 //! passivates its own actors at any time. Nobody else grants their keys or asks about them, and the home keeps the record. Until it is
 //! done, it does not even wait for the keepers: its barrier then waits for the Holds, as it would have waited for the Puts.
 //!
+//! An actor stays active while a holder that is not its keeper refuses copies. That member may be a keeper of the next owner, which
+//! could then answer no call.
+//!
 //! Rule: **Rest** (rest).
 //!
 //! [`Rests`] owns the count of the servers that were put to rest here. It turns the slot of an idle server into a record, and reads
@@ -50,10 +53,10 @@
 use super::context::Context;
 use super::effect::{Effect, Effects};
 use super::leave::Leave;
-use super::slots::{Rec, Server, Slot, Slots, Swept};
+use super::slots::{Own, Rec, Server, Slot, Slots, Swept};
 use super::wanted::Wanted;
 use crate::protocol::defect::Defect;
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// How many servers of a part may have copies at rest under way. Further ones stay awake for now.
 const RESTING_MAX: usize = 1_024;
@@ -116,12 +119,22 @@ pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, ge
     }
     // No sweep changes what is read here but the keepers, and these count only when the sweep has ended.
     let own = slots.unswept().get(key).and_then(Slot::as_own);
+    let is_refused = |own: &Own| {
+        let is_new = |id: &&NodeId| *id != layout.me() && own.keeper_ids().all(|it| it != *id);
+        let refusing = &cx.room.refusing;
+        !refusing.is_empty()
+            && layout
+                .top(key)
+                .filter(is_new)
+                .any(|id| refusing.contains(id))
+    };
     own.is_some_and(|own| {
         own.gen_ == gen_
             && own.running.is_empty()
             && own.waiting.is_empty()
             && own.server != Server::Restarting
             && (!own.lags() || may_lag)
+            && !is_refused(own)
             && own.keepers.is_empty() == (cx.layout.backups() == 0)
     })
 }

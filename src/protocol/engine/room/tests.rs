@@ -126,3 +126,13 @@ fn a_leaver_that_may_have_handed_over_is_no_loss() {
     part.step(Input::Install(view(4, &["a@h", "c@h", "d@h"])));
     assert!(!answers_a_read(&mut part));
 }
+
+#[test]
+fn an_actor_stays_active_while_a_holder_of_its_record_refuses_copies() {
+    let mut part = Fixture::idle_owner();
+    refuse(&mut part, &["b@h"]);
+    assert_eq!(part.rest(), []);
+    refuse(&mut part, &["a@h"]);
+    part.rest();
+    assert_eq!(part.engine.owns(&part.key), None);
+}
