@@ -47,7 +47,7 @@ impl Copies {
     }
 
     /// This node has joined the other members of that view. Nodes join one at a time, when all copies are in place. So the others have
-    /// their copies, unless the view says that they had no memory to replace those of vanished members.
+    /// their copies, unless the view names vanished members whose copies they have not replaced yet.
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
         self.history = None;

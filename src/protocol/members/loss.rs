@@ -67,9 +67,18 @@ impl Losses {
         self.refusing
     }
 
-    /// The members that have vanished since the last complete barrier, and where they ran.
-    pub(super) fn vanished(&self) -> Vec<(NodeId, Option<Site>)> {
-        self.copies.vanished_sites()
+    /// The members that will have vanished since the last complete barrier if `next` is installed, and where they ran.
+    pub(super) fn vanished_in(
+        &self,
+        facts: &Facts,
+        health: &Health,
+        next: &View,
+    ) -> Vec<(NodeId, Option<Site>)> {
+        let mut copies = self.copies.clone();
+        if let Toll::Continued { vanished, .. } = self.toll_of(facts, health, next) {
+            copies.vanish(&vanished, next);
+        }
+        copies.vanished_sites()
     }
 
     pub(super) fn handed_over(&self) -> &BTreeSet<NodeId> {

@@ -224,3 +224,71 @@ fn a_node_voted_out_for_a_broken_link_comes_back_when_the_link_exists() {
     net.cut.clear();
     net.until(12_000, "it is back", |net| net.serving(&[0, 1, 2, 3]));
 }
+
+fn boot(place: usize, incarnation: u64, reports_load: bool) -> Sim {
+    Net::boot(Member {
+        reports_load,
+        ..member(place, incarnation)
+    })
+}
+
+/// Nodes that know the rules for full members, and complete no further barrier.
+fn without_barriers(nodes: usize, planted: Planted) -> Net {
+    let mut net = Net::new(0);
+    net.sims
+        .extend((0..nodes).map(|place| boot(place, 1, true)));
+    net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
+    for place in 1..nodes {
+        net.connect(place, 0, place as u64);
+        net.until(4_000, "it joins", |net| {
+            net.serving(&Vec::from_iter(0..=place))
+        });
+    }
+    net.sync = false;
+    net
+}
+
+/// Three nodes lose the third one, and have no memory for its copies. A fourth one asks to join.
+fn degraded(planted: Planted, newcomer_reports_load: bool) -> Net {
+    let mut net = without_barriers(3, planted);
+    net.sims.push(boot(3, 1, newcomer_reports_load));
+    net.kill(2);
+    net.until(4_000, "it is evicted", |net| net.seen_by(0) == [0, 1]);
+    net.connect(3, 0, 7);
+    net.run(5_000);
+    assert_eq!(net.seen_by(0), [0, 1], "nobody lacks memory yet");
+    let epoch = net.sims[0].node.view().epoch;
+    net.input(0, Input::OutOfMemory(epoch));
+    net.run(3_000);
+    net
+}
+
+#[test]
+fn a_newcomer_to_a_degraded_cluster_reports_the_next_loss() {
+    breaks(Defect::NewcomerUnwarned, |planted| {
+        let mut net = degraded(planted, true);
+        assert_eq!(net.seen_by(3), [0, 1, 3]);
+        net.kill(1);
+        net.until(4_000, "it is evicted", |net| net.seen_by(3) == [0, 3]);
+        net.losses.iter().any(|(place, ..)| *place == 3)
+    });
+}
+
+#[test]
+fn a_degraded_cluster_admits_no_node_of_an_earlier_release() {
+    assert_eq!(degraded(Planted::NONE, false).seen_by(0), [0, 1]);
+}
+
+#[test]
+fn a_node_that_replaces_its_last_incarnation_hears_of_that_loss_before_anybody_lacks_memory() {
+    let mut net = without_barriers(2, Planted::NONE);
+    net.kill(1);
+    net.run(3_000);
+    net.restart(1, 2);
+    net.sims[1] = boot(1, 2, true);
+    net.until(4_000, "both again", |net| net.seen_by(1) == [0, 1]);
+    assert_eq!(
+        net.sims[1].node.view().vanished(),
+        [(member(1, 1).id, None)]
+    );
+}
