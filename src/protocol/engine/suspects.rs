@@ -211,10 +211,12 @@ impl Trials<'_> {
         self.try_next(out);
     }
 
-    /// Takes back a request that we forwarded under this token, since we own the server ourselves.
+    /// Takes back a request that we forwarded under this token, since the answer names this node as the owner.
     pub(super) fn take_back(&mut self, token: u64, request: Outbound, out: &mut dyn Effects) {
         let key = self.router.slots.touch(self.router.cx, &request.key, out);
-        if request.dead.is_empty() || self.router.slots.is_owned(key) {
+        // A member that is short of memory gives way to the first host, and would name this node for ever.
+        let gives_way = !self.router.cx.room.short.is_empty();
+        if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
             self.router.retry(&key, request.pending, None, out);
             return self.end_trial(token, out);
         }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Engine, Input, Msg, Progress, Report, Request};
+use crate::protocol::engine::{
+    Answer, Effect, Engine, Input, Msg, Progress, Report, Request, Room,
+};
 use crate::protocol::types::{Epoch, NodeName, RequestId};
 
 const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
@@ -100,6 +102,29 @@ fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_c
     hosted.members.retain(|member| member.id != id("b@h"));
     part.step(Input::Install(hosted));
     assert_eq!(runs(&calm(&mut part, &["c@h"])), 1);
+}
+
+#[test]
+fn a_suspect_runs_on_the_node_of_its_client_if_the_other_one_is_short_of_memory() {
+    let mut part = Fixture::of("a@h");
+    let short = vec![id("c@h")];
+    part.step(Input::Room(Box::new(Room {
+        short,
+        ..Room::default()
+    })));
+    part.ask_with(Some("b@h"), 7, request(7));
+    install(&mut part, 2, &["a@h", "c@h"]);
+    let token = forwards(&calm(&mut part, &["c@h"]))[0].1;
+    let owner = id("a@h");
+    let named = Msg::OwnerIs {
+        key: part.key.clone(),
+        owner: owner.clone(),
+    };
+    assert_eq!(sent_to("c@h", &part.claimed("c@h")), [&named]);
+    assert_eq!(
+        runs(&answer(&mut part, "c@h", token, Answer::Elsewhere(owner))),
+        1
+    );
 }
 
 #[test]
