@@ -100,3 +100,6 @@ impl Moves {
         self.reserved.remove(key);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -180,3 +180,32 @@ fn a_part_without_suspects_passes_its_turn_on_once() {
     assert_eq!(pair.step(Input::Calm(GEN)), [Effect::TurnOver(GEN)]);
     assert_eq!(pair.tick(), []);
 }
+
+#[test]
+fn a_move_tells_the_watchers_to_ask_again() {
+    let tells = |planted| {
+        let mut pair = Pair::new();
+        pair.owner.settings.planted = planted;
+        let mut view = pair.owner.engine.view().next(&[], None, &[]);
+        view.members
+            .iter_mut()
+            .for_each(|it| it.reports_load = true);
+        pair.lease = Leased::of(&view, true);
+        let install = Input::Install {
+            view,
+            left: Vec::new(),
+        };
+        pair.keeper.handle(pair.lease, install.clone());
+        pair.step(install);
+        pair.settle();
+        let (key, to) = (pair.key.clone(), pair.keeper.me.clone());
+        pair.call(requests::watch(&to.name), None);
+        pair.step(Input::Move { key, gen_: GEN, to });
+        assert!(pair.rests());
+        pair.settle();
+        effects(&mut pair.keeper).contains(&Effect::Changed(pair.key))
+    };
+    assert!(tells(crate::protocol::defect::Planted::NONE));
+    #[cfg(debug_assertions)]
+    assert!(!tells(Defect::MoveForgetsWatchers.into()));
+}

@@ -1,8 +1,10 @@
 //! Tests how missing copies reach their nodes.
 
-use super::RESENT_AT_A_TICK;
+use std::collections::BTreeSet;
+
+use super::{LISTED_MAX, RESENT_AT_A_TICK, TRICKLE_BYTES, WALK_TICKS};
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Effect, Input, Msg, Progress};
+use crate::protocol::engine::{Effect, Input, Msg, Progress, Room};
 use crate::protocol::placement::Placement;
 use crate::protocol::types::{Epoch, Key, Kind};
 
@@ -85,4 +87,49 @@ fn a_copy_is_not_sent_back() {
     let effects = part.hear("c@h", part.hold(1, 2, "2"));
     assert_eq!(part.copies_to("c@h", &effects), []);
     assert!(part.engine.done_sent());
+}
+
+/// Gives the shard an input and time to heal, without the audit that visits all slots. Returns the keys whose copies it sends.
+fn copied(part: &mut Fixture, input: Input) -> Vec<Key> {
+    let mut out = Vec::new();
+    part.engine.handle(true, input, &mut out);
+    while part.engine.is_healing() {
+        part.engine.handle(true, Input::Heal, &mut out);
+    }
+    let key = |effect| match effect {
+        Effect::Copy { key, .. } => Some(key),
+        _ => None,
+    };
+    out.into_iter().filter_map(key).collect()
+}
+
+#[test]
+fn a_member_without_room_gets_a_trickle_and_then_all_copies_even_those_that_no_list_has() {
+    let (mut part, all) = (
+        Fixture::in_view("b@h", view(1, &["a@h", "b@h"]), ranked(&["a@h"])),
+        LISTED_MAX + 100,
+    );
+    for n in 0..all {
+        part.key = Key::new(Kind(1), n.to_string());
+        let hold = part.hold(1, 1, "1");
+        part.engine
+            .receive(true, &id("a@h"), Epoch(1), hold, &mut Vec::new());
+    }
+    let room = |refusing| {
+        Input::Room(Box::new(Room {
+            refusing,
+            ..Room::default()
+        }))
+    };
+    copied(&mut part, room(vec![id("c@h")]));
+    let install = Input::Install(view(2, &["b@h", "c@h"]));
+    assert_eq!(copied(&mut part, install).len(), all);
+    for _ in 0..=WALK_TICKS {
+        let trickle = copied(&mut part, Input::Tick).len();
+        assert!((1..=TRICKLE_BYTES.0 / TRICKLE_BYTES.1).contains(&trickle));
+    }
+    assert_eq!(
+        BTreeSet::from_iter(copied(&mut part, room(Vec::new()))).len(),
+        all
+    );
 }

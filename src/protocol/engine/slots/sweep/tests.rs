@@ -180,3 +180,25 @@ fn every_key_is_looked_at_once_before_the_numbers_come_round() {
     let mut slots = part.engine.slots().unswept().values();
     assert!(slots.all(|slot| slot.stamp() == u16::MAX));
 }
+
+#[test]
+fn a_full_member_drops_a_surplus_record_one_round_after_its_holders_have_it() {
+    let names = ["d@h", "a@h", "b@h", "c@h"];
+    let mut part = Fixture::in_view("b@h", view(1, &names[1..]), ranked(&names));
+    part.hear("a@h", part.hold(1, 1, "1"));
+    part.step(Input::Install(view(2, &names)));
+    let is_kept_after = |part: &mut Fixture, rounds| {
+        (0..rounds).for_each(|_| drop(part.step(Input::DropSurplus)));
+        part.engine.record(&part.key).is_some()
+    };
+    part.held_by("a@h", 1);
+    assert!(is_kept_after(&mut part, 3));
+    part.held_by("d@h", 1);
+    assert!(is_kept_after(&mut part, 1));
+    // The acknowledgements of an earlier view do not count.
+    part.step(Input::Install(view(3, &names)));
+    assert!(is_kept_after(&mut part, 3));
+    part.held_by("a@h", 1);
+    part.held_by("d@h", 1);
+    assert!(!is_kept_after(&mut part, 2));
+}
