@@ -287,6 +287,8 @@ fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
     let count = |dice: &mut Dice| dice.pick(&[0, 1, 1, 1, 2, 20]).expect("there are some");
     let epoch = |dice: &mut Dice| Epoch(number(dice, like.epoch.0));
     let recovery = view.recovery.get_or_insert_default();
+    let vanished = dice.pick(&[0, 1, 3, 3_000]).expect("there are some");
+    recovery.vanished = (0..vanished).map(|n| (member(n, 1).id, None)).collect();
     for _ in 0..count(dice) {
         let since = epoch(dice);
         let mut ranking = like.ranking();

@@ -220,7 +220,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(dice);
     let token = number(dice, 3);
     let node = dice.pick(nodes).expect("there are nodes");
-    match dice.between(0, 21) {
+    match dice.between(0, 22) {
         0 => Msg::Claim { key, rests: token },
         1 => Msg::OwnerIs { key, owner: node },
         2 => Msg::Grant {
@@ -305,6 +305,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             hash: xxhash_rust::xxh3::xxh3_64(&data),
         }),
         19 => Msg::Unavailable { key },
+        20 => Msg::Reserve { key, to: node },
         _ => Msg::Located {
             token,
             found: Some(Located {

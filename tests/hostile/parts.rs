@@ -84,7 +84,10 @@ fn id(n: usize, life: u64) -> NodeId {
 }
 
 fn member(id: &NodeId) -> Member {
-    Member::new(id.clone(), "h:1")
+    Member {
+        reports_load: true,
+        ..Member::new(id.clone(), "h:1")
+    }
 }
 
 fn part(me: &NodeId, view: View) -> Part {
@@ -149,6 +152,17 @@ impl World {
             91 => {
                 let key = self.key();
                 if let Some(gen_) = self.nodes[n].part.engine().owns(&key) {
+                    if self.dice.percent(50) {
+                        let to = self.nodes[(n + 1) % 3].id.clone();
+                        self.step(
+                            n,
+                            Input::Move {
+                                key: key.clone(),
+                                gen_,
+                                to,
+                            },
+                        );
+                    }
                     self.step(
                         n,
                         Input::Rest {
