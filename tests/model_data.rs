@@ -13,6 +13,8 @@
 #[cfg(debug_assertions)]
 mod defects;
 mod large;
+mod memory;
+mod moves;
 mod requests;
 mod rest;
 mod views;
@@ -20,7 +22,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::model::checks::heals;
+use crate::model::checks::{ARRIVES, READABLE, arrives, heals, is_readable};
 use crate::model::net::Set;
 use crate::model::world::{Action, Cfg, World};
 use crate::support::depth::at_depth;
@@ -45,6 +47,24 @@ const RESTED: Cfg = Cfg {
     crashes: 0,
     evicts: 0,
     live_every: 1,
+    ..THREE
+};
+
+/// One client with two operations, whose actor may move.
+const MOVED: Cfg = Cfg {
+    ops: 2,
+    moves: 1,
+    live_every: 16,
+    ..RESTED
+};
+
+/// A writer and a reader. All members refuse copies; one is evicted, and one crashes.
+const DEGRADED: Cfg = Cfg {
+    refusing: 0b111,
+    reads: true,
+    lease: true,
+    slow_reports: false,
+    live_every: 16,
     ..THREE
 };
 
@@ -148,7 +168,12 @@ fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
         path.into_actions()
             .iter()
             .for_each(|action| println!("   {action:?}"));
-        println!("{last:?}\n{:?}", heals(cfg, &last));
+        let closure = match check {
+            READABLE => is_readable,
+            ARRIVES => arrives,
+            _ => heals,
+        };
+        println!("{last:?}\n{:?}", closure(cfg, &last));
         panic!("violated: {check}");
     }
     if states_max < usize::MAX {

@@ -7,7 +7,7 @@ use std::thread;
 
 use crate::sim::run::{Counts, Failure, run};
 use crate::sim::runner::{number, run_all, tell};
-use crate::sim::{outages, power};
+use crate::sim::{memory, moves, outages, power};
 use crate::support::depth::at_depth;
 #[cfg(debug_assertions)]
 use statekeeper::protocol::defect::Defect;
@@ -57,6 +57,31 @@ const OUTAGE_CASES: [&str; 8] = [
 ];
 const OUTAGE_SEEDS: u64 = 150;
 
+/// The same for the runs with moves.
+const MOVE_CASES: [&str; 5] = [
+    "moves",
+    "moves that wait",
+    "timers rung",
+    "news heard by servers",
+    "changes told in calm times",
+];
+const MOVE_SEEDS: u64 = 200;
+
+/// The same for the runs in which memory is short. Those with disks have the first two.
+const MEMORY_CASES: [&str; 4] = [
+    "admissions before the barrier",
+    "early drops",
+    "losses that all report",
+    "clusters that a newcomer has healed",
+];
+const MEMORY_SEEDS: u64 = 100;
+
+/// The defects that runs with moves must find, and runs in which memory is short.
+#[cfg(debug_assertions)]
+const OF_MOVES: [Defect; 2] = [Defect::MoveWithoutDrain, Defect::MoveForgetsWatchers];
+#[cfg(debug_assertions)]
+const OF_MEMORY: [Defect; 2] = [Defect::WriteWithoutKeeper, Defect::NewcomerUnwarned];
+
 /// The defects that runs with outages must find.
 #[cfg(debug_assertions)]
 const OF_OUTAGES: [Defect; 4] = [
@@ -86,10 +111,14 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, and a planned stop of all. Runs with disks are slow, and miss thirteen more. The model checks find them,
-/// or the tests of the rule.
+/// pause, repeated timers, a planned stop of all, a late grant after a move, and a loss just after a degraded read or an early drop.
+/// Runs with disks are slow, and miss thirteen more. The model checks find them, or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 39] = [
+const UNSEEN: [Defect; 43] = [
+    Defect::MoveKeepsClaims,
+    Defect::ReadWithoutLoss,
+    Defect::BarrierSkipsRead,
+    Defect::SurplusDroppedEarly,
     Defect::WavesAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
@@ -192,6 +221,34 @@ fn outages_give_up_nothing_that_is_on_a_disk() {
     );
 }
 
+#[test]
+fn moves_lose_no_call_timer_or_watcher() {
+    let seeds = at_depth(4, MOVE_SEEDS, 200_000);
+    play_all("moves", moves::run, seeds, (&MOVE_CASES, MOVE_SEEDS));
+}
+
+#[test]
+fn full_members_report_every_loss() {
+    let seeds = at_depth(3, MEMORY_SEEDS, 100_000);
+    play_all(
+        "full_members",
+        memory::run,
+        seeds,
+        (&MEMORY_CASES, MEMORY_SEEDS),
+    );
+}
+
+#[test]
+fn full_stores_give_up_nothing_that_is_on_a_disk() {
+    let (seeds, cases) = (at_depth(2, MEMORY_SEEDS, 100_000), &MEMORY_CASES[..2]);
+    play_all(
+        "full_stores",
+        memory::run_with_disks,
+        seeds,
+        (cases, MEMORY_SEEDS),
+    );
+}
+
 /// Every defect that can show in a whole cluster is found; some of them at `TEST_DEPTH=quick`. `SIM_DEFECT=NoGrace` looks for
 /// one.
 #[cfg(debug_assertions)]
@@ -213,6 +270,10 @@ fn each_defect_is_found() {
             power::run
         } else if OF_OUTAGES.contains(defect) {
             outages::run
+        } else if OF_MOVES.contains(defect) {
+            moves::run
+        } else if OF_MEMORY.contains(defect) {
+            memory::run
         } else {
             run
         };

@@ -1,5 +1,6 @@
 //! The invariants of the protocol as properties of the model, and the liveness closure.
 
+use statekeeper::protocol::engine::Engine;
 use statekeeper::protocol::part::Input;
 use stateright::{Model, Property};
 
@@ -20,14 +21,18 @@ pub const I2_DURABLE: &str = "I2: some member holds all that was acknowledged";
 pub const I2_AUTHORITY: &str = "I2: the home with authority hands out all that was acknowledged";
 pub const I3: &str = "I3: no operation is applied twice";
 pub const I4: &str = "I4: after quiet time every node serves the key";
+pub const KEPT: &str = "a write is answered only when all keepers have it";
+pub const READABLE: &str =
+    "after one loss every node answers reads, although members refuse copies";
+pub const ARRIVES: &str = "a move reaches its target if no message is lost";
 pub const UNBROKEN: &str = "a part never finds an invariant broken";
 pub const UNDEADLY: &str =
     "a call ends at most two nodes, and the second one only when all copies are in place";
 pub const UNSURPRISED: &str = "a home with authority is never surprised";
 
-/// Some living member of the latest view holds every acknowledged operation.
+/// Some living member of the latest view holds every operation that was acknowledged or read.
 fn is_durable(cfg: &Cfg, w: &World) -> bool {
-    let acked = w.acked & !cfg.read_ops();
+    let acked = cfg.promised(w);
     acked == 0
         || iter(w.views[usize::from(w.last)].members)
             .filter_map(|n| w.node(n))
@@ -78,10 +83,9 @@ fn is_sample(w: &World, every: u64) -> bool {
     every != 0 && hasher.finish().is_multiple_of(every)
 }
 
-/// Bounded liveness: no more faults, the dead are evicted, everybody installs the last view, everything that is
-/// sent arrives once, and time passes. Then every active node must answer a request, and see all that was
-/// acknowledged; and the copies must be where the view wants them.
-pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
+/// Ends all faults: the dead are evicted, everybody installs the last view, everything that is sent arrives once, and time passes.
+/// None if too few members are left to serve.
+fn calmed(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
     let mut w = w.clone();
     let view = w.views[usize::from(w.last)];
     let dead: Set = iter(view.members)
@@ -89,20 +93,93 @@ pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
         .map(bit)
         .sum();
     if dead != 0 {
-        w.last += 1;
-        w.views[usize::from(w.last)] = view.without(dead);
+        w.decide(view.without(dead));
     }
-    let view = w.views[usize::from(w.last)];
+    let (view, last) = (w.views[usize::from(w.last)], w.last);
     if view.active().count_ones() < 2 {
-        return Ok(());
+        return None;
     }
     for n in iter(view.members) {
-        if w.node(n).is_some_and(|node| node.epoch() < w.last) {
-            let last = w.last;
+        if w.node(n).is_some_and(|node| node.epoch() < last) {
             cfg.install(&mut w, n, last);
+        }
+        if cfg.lacks_memory() {
+            cfg.set_room(&mut w, n, lacks_memory);
         }
     }
     settle(cfg, &mut w);
+    Some(w)
+}
+
+/// One member is lost, and the memory stays short. Then every active node must answer a read of all that was promised.
+pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
+    let is_owed = w.lost.count_ones() == 1 && cfg.promised(w) != 0;
+    // A member that refuses copies is short of memory and full as well.
+    let cfg = &Cfg {
+        short: cfg.short | cfg.refusing,
+        full: cfg.full | cfg.refusing,
+        ..cfg.clone()
+    };
+    let Some(w) = is_owed.then(|| calmed(cfg, w, true)).flatten() else {
+        return Ok(());
+    };
+    let view = w.views[usize::from(w.last)];
+    // A passivation has crossed the loss. The home was done before it got the record, so the barrier would not wait for it as the owner.
+    let is_done = |home: &Node| home.engine().done_sent() && !home.engine().is_complete();
+    let is_passivated = w.rests < cfg.rests && w.living().all(|(_, it)| it.own().is_none());
+    if is_passivated && view.home().and_then(|n| w.node(n)).is_some_and(is_done) {
+        return Ok(());
+    }
+    for n in iter(view.active()) {
+        let mut probe = w.clone();
+        probe.must[usize::from(READ_PROBE)] = cfg.promised(&w);
+        cfg.ask(&mut probe, n, READ_PROBE, false, None);
+        settle(cfg, &mut probe);
+        if !has(probe.acked, READ_PROBE) || probe.flags != 0 {
+            return Err(format!("a read at {n} fails: {probe:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// In a calm cluster, a move to any other member ends there, with the request that it has deferred.
+pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
+    let Some(w) = calmed(cfg, w, false) else {
+        return Ok(());
+    };
+    let active = w.views[usize::from(w.last)].active();
+    let owns = |w: &World, n: u8| w.node(n).is_some_and(|node| node.own().is_some());
+    let Some(owner) = iter(active).find(|n| owns(&w, *n)) else {
+        return Ok(());
+    };
+    for to in iter(active & !bit(owner) & !cfg.frontends) {
+        let mut probe = w.clone();
+        cfg.begin_move(&mut probe, owner, to);
+        cfg.ask(&mut probe, owner, PROBE, false, None);
+        cfg.rest(&mut probe, owner);
+        // No tick passes, so nothing waits to be sent again.
+        fall_silent(cfg, &mut probe);
+        if !has(probe.acked, PROBE) || !owns(&probe, to) {
+            return Err(format!("the move from {owner} to {to} fails: {probe:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Bounded liveness: the faults end, and all members have room. Then every active node must answer a request, and see all that was
+/// acknowledged; and the copies must be where the view wants them.
+pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
+    let Some(w) = calmed(cfg, w, false) else {
+        return Ok(());
+    };
+    let view = w.views[usize::from(w.last)];
+    // A suspect may wait for longer: until a reservation expires, or until another request claims a grant that was lost.
+    let is_empty = |it: &Engine| it.held_bytes() == 0 || it.has_suspects();
+    let is_through = |node: &Node| node.engine().is_complete() && is_empty(node.engine());
+    let mut active = iter(view.active()).filter_map(|n| w.node(n));
+    if cfg.shares_load() && !active.all(is_through) {
+        return Err(format!("the barrier or a request waits for ever: {w:?}"));
+    }
     for n in iter(view.active()) {
         let mut probe = w.clone();
         probe.must[usize::from(PROBE)] = probe.acked;
@@ -138,20 +215,21 @@ pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
 }
 
 fn settle(cfg: &Cfg, w: &mut World) {
-    let advance_all = |w: &mut World| {
-        let rounds = (0..ROUNDS_MAX).take_while(|_| advance(cfg, w)).count();
-        assert!(rounds < ROUNDS_MAX, "the nodes never fall silent: {w:?}");
-    };
     for _ in 0..SETTLE_TICKS {
-        advance_all(w);
+        fall_silent(cfg, w);
         for n in 0..NODES as u8 {
             if w.node(n).is_some_and(|node| node.epoch() == w.last) {
                 cfg.step(w, n, Input::Tick { now_ms: 0 });
             }
         }
     }
-    advance_all(w);
+    fall_silent(cfg, w);
     cfg.finish(w);
+}
+
+fn fall_silent(cfg: &Cfg, w: &mut World) {
+    let rounds = (0..ROUNDS_MAX).take_while(|_| advance(cfg, w)).count();
+    assert!(rounds < ROUNDS_MAX, "the nodes never fall silent: {w:?}");
 }
 
 /// Everything that is under way arrives, once. Whether there was anything.
@@ -229,7 +307,7 @@ impl Model for Cfg {
             ));
         }
         let answered = self.clients * self.ops - u8::from(self.deadly);
-        if answered > 1 && self.crashes + self.evicts > 0 {
+        if answered > 1 && self.crashes + self.evicts > 0 && !self.lacks_memory() {
             checks.push(Property::<Self>::sometimes(
                 "another node goes on answering",
                 |_, w| {
@@ -251,7 +329,7 @@ impl Model for Cfg {
                 },
             ));
         }
-        if self.rests > 0 && self.clients * self.ops + self.retries > 1 {
+        if self.rests > 0 && self.short == 0 && self.clients * self.ops + self.retries > 1 {
             checks.push(Property::<Self>::sometimes(
                 "a server at rest wakes on another node in the same epoch",
                 |cfg: &Cfg, w| {
@@ -261,6 +339,21 @@ impl Model for Cfg {
                     w.last == 1 && w.rests < cfg.rests && w.living().any(woken)
                 },
             ));
+        }
+        if self.lacks_memory() {
+            checks.push(Property::<Self>::always(KEPT, |_, w| {
+                w.flags & flags::UNKEPT == 0
+            }));
+        }
+        if self.live_every > 0 && self.refusing != 0 {
+            checks.push(Property::<Self>::always(READABLE, |cfg: &Cfg, w| {
+                w.flags != 0 || !is_sample(w, cfg.live_every) || is_readable(cfg, w).is_ok()
+            }));
+        }
+        if self.live_every > 0 && self.moves > 0 {
+            checks.push(Property::<Self>::always(ARRIVES, |cfg: &Cfg, w| {
+                w.flags != 0 || !is_sample(w, cfg.live_every) || arrives(cfg, w).is_ok()
+            }));
         }
         if self.live_every > 0 {
             checks.push(Property::<Self>::always(I4, |cfg: &Cfg, w| {

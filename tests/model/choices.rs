@@ -1,5 +1,8 @@
 //! What can happen next, and what comes of it.
 
+use statekeeper::protocol::defect::Defect;
+use statekeeper::protocol::part::Input;
+
 use super::net::*;
 use super::world::*;
 
@@ -25,8 +28,22 @@ impl Cfg {
             if !node.running.is_empty() {
                 acts.push(Action::Run(n));
             }
-            if w.rests > 0 && node.may_rest() {
+            let is_moving = node.engine().is_moving(&KEY);
+            let skips_drain = is_moving && self.planted.has(Defect::MoveWithoutDrain);
+            if w.rests > 0 && (node.may_rest() || skips_drain) {
                 acts.push(Action::Rest(n));
+            }
+            if is_moving {
+                acts.push(Action::Expire(n));
+            } else if w.moves > 0 && w.rests > 0 {
+                let targets = iter(view.members).filter(|to| node.may_move(*to));
+                acts.extend(targets.map(|to| Action::Move { node: n, to }));
+            }
+            if w.room_changes > 0 && epoch > 0 {
+                acts.push(Action::Room(n));
+            }
+            if has(self.refusing, n) && node.rec().is_some() && !node.engine().is_complete() {
+                acts.push(Action::DropSurplus(n));
             }
             acts.extend(iter(node.due()).map(|to| Action::PutNow { from: n, to }));
             if w.give_ups > 0 {
@@ -128,6 +145,8 @@ impl Cfg {
                     // And all that an answered reader has seen.
                     let seen = |p: u8| w.seen[usize::from(p)].operations();
                     iter(w.acked).fold(w.acked, |all, p| all | seen(p))
+                } else if self.lacks_memory() {
+                    self.promised(&w)
                 } else {
                     w.acked
                 };
@@ -183,6 +202,27 @@ impl Cfg {
             Action::Rest(n) => {
                 w.rests -= 1;
                 self.rest(&mut w, n);
+            }
+            Action::Move { node, to } => {
+                w.moves -= 1;
+                self.begin_move(&mut w, node, to);
+            }
+            Action::Expire(n) => {
+                while w.node(n)?.engine().is_moving(&KEY) {
+                    self.step(&mut w, n, Input::Tick { now_ms: 0 });
+                }
+            }
+            Action::Room(n) => {
+                w.room_changes -= 1;
+                self.set_room(&mut w, n, !has(last.worried, n));
+            }
+            Action::DropSurplus(n) => {
+                // The first one only finds the record.
+                self.step(&mut w, n, Input::DropSurplus);
+                self.step(&mut w, n, Input::DropSurplus);
+                if w.node(n)?.rec().is_some() {
+                    return None;
+                }
             }
             Action::Exit(n) => {
                 // Its barrier completed: what it held is elsewhere, so this is no loss.

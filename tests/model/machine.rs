@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::iter::from_fn;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran};
+use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran, Room};
 use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper::protocol::types::Epoch;
 
@@ -15,7 +15,8 @@ use super::world::*;
 impl Cfg {
     /// A client asks a node.
     pub fn ask(&self, w: &mut World, node: u8, op: u8, again: bool, hint: Option<u8>) {
-        let owned = w.node(node).and_then(|node| node.engine().owns(&KEY));
+        let open = w.node(node).filter(|it| !it.engine().is_moving(&KEY));
+        let owned = open.and_then(|node| node.engine().owns(&KEY));
         let Some(gen_) = owned.filter(|_| self.direct) else {
             return self.play(w, node, Event::Call { op, again, hint });
         };
@@ -33,8 +34,7 @@ impl Cfg {
     }
 
     pub fn install(&self, w: &mut World, node: u8, epoch: u8) {
-        let view =
-            w.views[usize::from(epoch)].view(epoch, self.frontends, self.together, self.backups);
+        let view = self.view(w, node, epoch);
         let left = Vec::new();
         self.step(w, node, Input::Install { view, left });
     }
@@ -56,6 +56,27 @@ impl Cfg {
                 words: None,
             },
         );
+    }
+
+    /// The owner `n` begins a move.
+    pub fn begin_move(&self, w: &mut World, n: u8, to: u8) {
+        if let Some(gen_) = w.node(n).and_then(|node| node.engine().owns(&KEY)) {
+            let (key, to) = (KEY.clone(), id(to));
+            self.step(w, n, Input::Move { key, gen_, to });
+        }
+    }
+
+    /// Tells a node that members lack memory, or that none does.
+    pub fn set_room(&self, w: &mut World, n: u8, lacks: bool) {
+        let ids = |set| iter(if lacks { set } else { 0 }).map(id).collect();
+        let room = Room {
+            refusing: ids(self.refusing),
+            short: ids(self.short),
+            full: ids(self.full),
+            ..Room::default()
+        };
+        w.worried = w.worried & !bit(n) | if lacks { bit(n) } else { 0 };
+        self.step(w, n, Input::Room(Box::new(room)));
     }
 
     /// Whether the part would take the packet now or could later; stale ones are answered with a view.
@@ -84,6 +105,8 @@ impl Cfg {
             | Content::Reply { .. }
             | Content::Elsewhere { .. }
             | Content::Inquire
+            | Content::Reserve { .. }
+            | Content::Full
             | Content::Report { .. }
             | Content::Erase { .. }
             | Content::Frame(_) => false,
@@ -404,6 +427,9 @@ impl Cfg {
         if !is_read && *w.acker[epoch].get_or_insert(n) != n {
             w.flags |= flags::TWO_ACKERS;
         }
+        if !is_read && self.lacks_memory() && !is_kept(w, n, op) {
+            w.flags |= flags::UNKEPT;
+        }
         // Linearizability of increments that return the state: an answer has its own operation and all that
         // were acknowledged before it was sent, and any two answers are ordered.
         let itself = if is_read { 0 } else { bit(op) };
@@ -429,4 +455,14 @@ fn asked(op: u8) -> Event {
         again: false,
         hint: None,
     }
+}
+
+/// Whether the keepers of the owner `n` have that operation, but for those that are dead or in another view.
+fn is_kept(w: &World, n: u8, op: u8) -> bool {
+    let Some(owner) = w.node(n) else { return true };
+    let keepers = owner.engine().acked_by(&KEY).iter();
+    keepers
+        .filter_map(|(keeper, _)| w.node(index(keeper)))
+        .filter(|keeper| keeper.epoch() == owner.epoch())
+        .all(|keeper| keeper.rec().is_some_and(|(_, val, ..)| val.count(op) > 0))
 }

@@ -312,6 +312,10 @@ pub enum Content {
         owner: u8,
     },
     Inquire,
+    Reserve {
+        to: u8,
+    },
+    Full,
     Report {
         owner: bool,
         copy: Option<(Version, Val)>,
@@ -323,7 +327,7 @@ pub enum Content {
 }
 
 impl Content {
-    /// Translates a message of a part. The model leaves some out: it keeps `Done` apart, nobody locates, and all have room.
+    /// Translates a message of a part. The model leaves some out: it keeps `Done` apart, and nobody locates.
     pub fn of(msg: &Msg) -> Option<Self> {
         Some(match msg {
             Msg::Claim { rests, .. } => Self::Claim {
@@ -385,6 +389,8 @@ impl Content {
                 owner: index(owner),
             },
             Msg::Inquire { .. } => Self::Inquire,
+            Msg::Reserve { to, .. } => Self::Reserve { to: index(to) },
+            Msg::Full { .. } => Self::Full,
             Msg::Report { report, .. } => Self::Report {
                 owner: *report == Report::Owner,
                 copy: match report {
@@ -401,9 +407,7 @@ impl Content {
             | Msg::Done { .. }
             | Msg::Locate { .. }
             | Msg::Located { .. }
-            | Msg::Full { .. }
             | Msg::Unavailable { .. }
-            | Msg::Reserve { .. }
             | Msg::Changed { .. }
             | Msg::ListKeys { .. }
             | Msg::Patch(_)
@@ -482,6 +486,8 @@ impl Content {
             },
             Self::Frame(_) => unreachable!("a frame has a way of its own"),
             Self::Inquire => Msg::Inquire { key },
+            Self::Reserve { to } => Msg::Reserve { key, to: id(to) },
+            Self::Full => Msg::Full { key },
             Self::Report { owner, copy } => Msg::Report {
                 key,
                 report: match copy {

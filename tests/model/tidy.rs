@@ -81,6 +81,8 @@ impl Cfg {
             return false;
         }
         let from = w.node(p.from);
+        // A home that is short of memory may passivate the actor before it has authority.
+        let knows = |home| knows(home) && !(may_rest && self.short != 0);
         match p.content {
             Content::PutAck { at } => {
                 to.own().is_some_and(|(own, _)| own.gen_ == at.gen_)
@@ -126,6 +128,8 @@ impl Cfg {
             | Content::Forward { .. }
             | Content::Reply { .. }
             | Content::Elsewhere { .. }
+            | Content::Reserve { .. }
+            | Content::Full
             | Content::Frame(_) => true,
         }
     }

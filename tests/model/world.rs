@@ -30,6 +30,9 @@ pub const EPOCHS: usize = 9;
 /// The operation of the liveness probe.
 pub const PROBE: u8 = 7;
 
+/// The same for a probe that only reads.
+pub const READ_PROBE: u8 = 5;
+
 /// The operation that ends its node, where there is one.
 pub const DEADLY: u8 = 0;
 
@@ -49,6 +52,14 @@ pub struct Cfg {
     pub leaves: u8,
     /// How often an idle server goes to rest.
     pub rests: u8,
+    /// How often an owner begins a move. To complete it takes one of the `rests`.
+    pub moves: u8,
+    /// The members that refuse copies, that are short of memory, and that are full. At first all nodes know that.
+    pub refusing: Set,
+    pub short: Set,
+    pub full: Set,
+    /// How often one node changes its mind about whether any member lacks memory.
+    pub room_changes: u8,
     /// The last operation of the only client deletes the server.
     pub deletes: bool,
     /// The first operation of the first client ends the node that handles it. Only dead nodes are evicted.
@@ -97,6 +108,11 @@ impl Cfg {
         joins: 0,
         leaves: 0,
         rests: 0,
+        moves: 0,
+        refusing: 0,
+        short: 0,
+        full: 0,
+        room_changes: 0,
         deletes: false,
         deadly: false,
         constrained: true,
@@ -117,11 +133,43 @@ impl Cfg {
 
     /// The operations that do not change the state.
     pub fn read_ops(&self) -> Set {
-        if self.reads {
-            (0..self.ops).map(|i| bit(self.ops + i)).sum()
-        } else {
-            0
+        let of_client = (0..self.ops).filter(|_| self.reads);
+        of_client.map(|i| bit(self.ops + i)).sum::<Set>() | bit(READ_PROBE)
+    }
+
+    /// Whether the rules for moves and for full members are in force.
+    pub fn shares_load(&self) -> bool {
+        self.moves > 0 || self.lacks_memory()
+    }
+
+    pub fn lacks_memory(&self) -> bool {
+        self.refusing | self.short | self.full != 0
+    }
+
+    /// The writes that a client was told of, or has read.
+    pub fn promised(&self, w: &World) -> Set {
+        let reads = iter(w.acked & self.read_ops());
+        let read = reads.fold(0, |all, op| all | w.seen[usize::from(op)].operations());
+        w.acked & !self.read_ops() | read
+    }
+
+    /// The view of that epoch, as the node `n` gets it.
+    pub fn view(&self, w: &World, n: u8, epoch: u8) -> View {
+        let membership = w.views[usize::from(epoch)];
+        let mut view = self.view_of(membership, epoch);
+        if self.lacks_memory() && w.node(n).is_some_and(|node| node.epoch() == 0) {
+            let vanished = iter(w.lost & !membership.members);
+            view.set_vanished(vanished.map(|n| (id(n), None)).collect());
         }
+        view
+    }
+
+    fn view_of(&self, membership: Membership, epoch: u8) -> View {
+        let mut view = membership.view(epoch, self.frontends, self.together, self.backups);
+        for member in &mut view.members {
+            member.reports_load = self.shares_load();
+        }
+        view
     }
 
     /// Whether a state has all of these operations, as far as it has to: what was before a deletion is gone with it, all of it,
@@ -215,6 +263,12 @@ impl Node {
         gen_.is_some_and(|gen_| self.engine().may_rest(&KEY, gen_))
     }
 
+    /// Whether its actor can begin to move to that member.
+    pub fn may_move(&self, to: u8) -> bool {
+        let gen_ = self.engine().owns(&KEY);
+        gen_.is_some_and(|gen_| self.engine().may_move(&KEY, gen_, &id(to)))
+    }
+
     /// Version, state and owner, if this node keeps a record; and whether it is confirmed.
     pub fn rec(&self) -> Option<(Version, Val, Option<u8>, bool)> {
         self.engine()
@@ -260,6 +314,8 @@ pub mod flags {
     pub const GUEST: u8 = 32;
     /// A call ended a third node, or a second one while copies were missing.
     pub const DEADLY: u8 = 64;
+    /// A write was answered that a keeper lacks.
+    pub const UNKEPT: u8 = 128;
 }
 
 /// A state of the whole world.
@@ -283,6 +339,10 @@ pub struct World {
     pub joins: u8,
     pub leaves: u8,
     pub rests: u8,
+    pub moves: u8,
+    pub room_changes: u8,
+    /// The nodes that believe that members lack memory.
+    pub worried: Set,
     pub give_ups: u8,
     /// How many nodes the deadly operation has ended.
     pub deaths: u8,
@@ -342,6 +402,15 @@ pub enum Action {
     Exit(u8),
     /// The server goes to rest.
     Rest(u8),
+    Move {
+        node: u8,
+        to: u8,
+    },
+    /// So many ticks pass that the node gives up its move.
+    Expire(u8),
+    /// The node changes its mind about the memory of the members.
+    Room(u8),
+    DropSurplus(u8),
 }
 
 /// Something that happens to a node within one action.
@@ -376,7 +445,7 @@ impl Cfg {
         let node = |n: u8| {
             let member = MEMBERS[usize::from(n)].clone();
             let view = if has(self.init, n) {
-                views[1].view(1, self.frontends, self.together, self.backups)
+                self.view_of(views[1], 1)
             } else {
                 View::alone(ClusterId(100 + u64::from(n)), member.clone())
             };
@@ -389,7 +458,7 @@ impl Cfg {
             };
             Node::new(Part::new(member.id, view, settings))
         };
-        World {
+        let mut w = World {
             views,
             last: 1,
             nodes: std::array::from_fn(|n| {
@@ -406,6 +475,9 @@ impl Cfg {
             joins: self.joins,
             leaves: self.leaves,
             rests: self.rests,
+            moves: self.moves,
+            room_changes: self.room_changes,
+            worried: 0,
             give_ups: self.give_ups,
             deaths: 0,
             acked: 0,
@@ -416,7 +488,12 @@ impl Cfg {
             must: [0; 8],
             seen: [Val::default(); 8],
             flags: 0,
+        };
+        if self.lacks_memory() {
+            (0..NODES as u8).for_each(|n| self.set_room(&mut w, n, true));
+            self.finish(&mut w);
         }
+        w
     }
 }
 

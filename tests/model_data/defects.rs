@@ -249,3 +249,62 @@ fn a_grant_of_before_the_rest_forgets_what_was_acknowledged() {
         },
     );
 }
+
+#[test]
+fn a_move_that_keeps_its_claims_makes_two_owners() {
+    violates(
+        I1_OWN,
+        Defect::MoveKeepsClaims,
+        Cfg {
+            live_every: 0,
+            ..MOVED
+        },
+    );
+}
+
+#[test]
+fn a_move_without_a_drain_leaves_a_request_unanswered() {
+    violates(I4, Defect::MoveWithoutDrain, MOVED);
+}
+
+/// The checks of safety alone.
+const REFUSED: Cfg = Cfg {
+    live_every: 0,
+    ..DEGRADED
+};
+
+#[test]
+fn a_read_without_its_keeper_is_forgotten_with_the_first_loss() {
+    violates(I2_DURABLE, Defect::ReadWithoutLoss, REFUSED);
+}
+
+#[test]
+fn a_read_that_the_barrier_does_not_wait_for_is_forgotten_with_the_next_loss() {
+    violates(
+        I2_DURABLE,
+        Defect::BarrierSkipsRead,
+        Cfg {
+            slow_server: true,
+            ..REFUSED
+        },
+    );
+}
+
+#[test]
+fn a_write_must_not_pass_for_a_read() {
+    violates(KEPT, Defect::WriteWithoutKeeper, REFUSED);
+}
+
+#[test]
+fn a_surplus_record_dropped_before_its_holders_have_it_is_lost() {
+    let refusing = set(&[1, 2, 3]);
+    violates(
+        I2_DURABLE,
+        Defect::SurplusDroppedEarly,
+        Cfg {
+            refusing,
+            rests: 1,
+            ..new_home()
+        },
+    );
+}

@@ -141,6 +141,11 @@ pub struct Cluster {
     pub is_harmed: bool,
     /// Whether a node has started with a store that is marked as late. It has lost more than its last second, so a report is right.
     pub has_stalled: bool,
+    /// For how many records the node at a place has memory, if that is limited.
+    pub budgets: BTreeMap<Place, usize>,
+    /// Whether all nodes are there, and wait for a store that its node has replaced before a base. An operator must end that wait, and
+    /// the previous store must see to it that nothing is lost.
+    pub misses_replaced_store: bool,
     /// Places that answer nothing at all, not even that nobody listens.
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
@@ -197,6 +202,8 @@ impl Cluster {
             disks: BTreeMap::new(),
             is_harmed: false,
             has_stalled: false,
+            budgets: BTreeMap::new(),
+            misses_replaced_store: false,
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             faults: Faults::default(),
@@ -264,7 +271,9 @@ impl Cluster {
                 for part in 0..PARTS {
                     self.part(p, part, Input::Tick { now_ms });
                     self.doze(p, part);
+                    self.move_actors(p, part);
                 }
+                self.sample_memory(p);
                 self.follow(p);
                 self.after(TICK_MS, Event::PartsTick(p));
             }

@@ -278,7 +278,10 @@ impl Run {
 
     fn look_at(&mut self, at: usize, asked: Asked) -> Option<Doing> {
         let is_free = |client: &Client| !matches!(client.doing, Doing::MakesSure(..));
-        let may_make_sure = !self.swaps_folders && self.clients.iter().all(is_free);
+        // A node with a budget needs its one wait for the disks itself.
+        let may_make_sure = !self.swaps_folders
+            && !self.cluster.plan.has_budgets
+            && self.clients.iter().all(is_free);
         let (cluster, client) = (&mut self.cluster, &mut self.clients[at]);
         let Some(counted) = cluster.clients.probes[&asked.token].clone() else {
             if cluster.clients.unavailable.remove(&asked.token) {

@@ -23,6 +23,7 @@ impl Cluster {
         if self.plan.has_frontends && place % 2 == 1 {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
+        me.reports_load = self.plan.moves > 0 || self.plan.has_budgets;
         me.site = Some(Site {
             machine: self.plan.machine(place) as u64,
             zone: 0,

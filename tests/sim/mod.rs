@@ -12,7 +12,8 @@
 //! [`process`] the state of one node, [`membership`], [`parts`] and [`servers`] its driver, [`server`] the handlers, and
 //! [`network`] and [`links`] the connections. [`clients`] and [`watchers`] are the load, [`calls`] what they say, [`faults`] the
 //! adversary, and [`operators`] the humans. [`invariants`] has what must hold, always or in [`calm`] times, and [`trace`] tells
-//! what happened. [`power`] and [`outages`] play the runs in which nodes have [`disks`], and [`ledger`] has their clients.
+//! what happened. [`power`] and [`outages`] play the runs in which nodes have [`disks`], and [`ledger`] has their clients. In the runs
+//! of [`moves`] actors move, and in those of [`memory`] the members have no room for the copies of a lost one.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -27,6 +28,8 @@ pub mod invariants;
 pub mod ledger;
 pub mod links;
 pub mod membership;
+pub mod memory;
+pub mod moves;
 pub mod network;
 pub mod operators;
 pub mod outages;

@@ -47,7 +47,7 @@ impl Cluster {
 
     pub fn forget(&mut self, name: &NodeName) {
         self.note(|| format!("forget {name}"));
-        self.is_harmed = true;
+        self.is_harmed |= !self.misses_replaced_store;
         let all: Vec<u64> = self.processes.keys().copied().collect();
         for p in all {
             let names = vec![name.clone()];
@@ -59,14 +59,15 @@ impl Cluster {
     pub fn accept_loss(&mut self, p: u64) {
         self.count("losses accepted");
         self.note(|| format!("the operator accepts the loss at process {p}"));
-        (self.books.losses.is_accepted, self.is_harmed) = (true, true);
+        self.books.losses.is_accepted = true;
+        self.is_harmed |= !self.misses_replaced_store;
         self.books.on_disk.accepted_at = Some(self.now);
         self.members(p, members::Input::AcceptLoss { token: 2 });
     }
 
     /// Whether the stores may lack something. If not, the nodes must heal without an operator, and report no loss afterwards.
     pub fn may_need_operator(&self) -> bool {
-        self.is_harmed || self.has_stalled
+        self.is_harmed || self.has_stalled || self.misses_replaced_store
     }
 
     /// What an operator does who sees that nodes wait for others: those that will not come back are forgotten.

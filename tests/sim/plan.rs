@@ -50,6 +50,10 @@ pub struct Plan {
     pub heal_delay_max: u64,
     /// How often a server that may go to rest does so at a tick, in percent.
     pub rests: u64,
+    /// How often an actor begins to move at a tick, in percent.
+    pub moves: u64,
+    /// Whether members run out of memory.
+    pub has_budgets: bool,
     /// All clocks are right, or each has a rate of its own.
     drifts: bool,
     /// How many replies a server remembers.
@@ -129,6 +133,8 @@ impl Plan {
             swept_at_once: dice.pick(&[1, 3, 1_000]).unwrap_or_default(),
             heal_delay_max: dice.pick(&[1, 5, 30]).unwrap_or_default(),
             rests: 0,
+            moves: 0,
+            has_budgets: false,
             drifts: dice.percent(50),
             ring_len: RING_LEN,
             on_possible_loss: OnPossibleLoss::Continue,

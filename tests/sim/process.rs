@@ -11,6 +11,7 @@ use statekeeper::protocol::view::View;
 
 use super::clients::PATIENCE;
 use super::disks::Writer;
+use super::memory::Pressure;
 use super::network::{LinkId, Place};
 use super::plan::Plan;
 use super::server::Server;
@@ -130,6 +131,7 @@ pub struct Process {
     pub writer: Writer,
     /// Whether the answer that a client has asked about is on disk.
     pub sure: Option<bool>,
+    pub pressure: Pressure,
 }
 
 impl Process {
@@ -191,6 +193,7 @@ impl Process {
             doom: None,
             writer: Writer::default(),
             sure: None,
+            pressure: Pressure::default(),
         }
     }
 

@@ -52,7 +52,17 @@ pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, F
     }
 }
 
-fn play(cluster: &mut Cluster) -> Result<(), String> {
+/// Forms a cluster, lets faults happen to it, and has it heal.
+pub fn play(cluster: &mut Cluster) -> Result<(), String> {
+    form(cluster)?;
+    cluster.after(500, Event::Fault);
+    cluster.network.weather = cluster.plan.weather.clone();
+    cluster.run_until(cluster.now + cluster.plan.safety_ms);
+    heal(cluster)
+}
+
+/// Starts the nodes, and then the clients.
+pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     let plan = cluster.plan.clone();
     cluster.note(|| format!("{plan:?}"));
     cluster.boot(0);
@@ -71,10 +81,11 @@ fn play(cluster: &mut Cluster) -> Result<(), String> {
     if cluster.plan.has_exports {
         cluster.after(0, Event::Export);
     }
-    cluster.after(500, Event::Fault);
-    cluster.network.weather = cluster.plan.weather.clone();
-    cluster.run_until(cluster.now + cluster.plan.safety_ms);
+    Ok(())
+}
 
+/// Ends all faults, and judges the run.
+pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
     cluster.note_fault(|| "all faults end".to_owned());
     cluster.mend_all();
     // Whoever is paused runs again, and whoever was silent for too long is noticed.

@@ -55,6 +55,9 @@ impl Cluster {
     pub(super) fn calls_directly(&mut self, p: u64, key: &Key) -> bool {
         let process = self.processes.get(&p);
         process.is_some_and(|it| it.leaving == Leaving::No && it.servers.contains_key(key))
+            && !self.processes[&p].parts[part_of(key)]
+                .engine()
+                .is_moving(key)
             && self.dice.percent(60)
     }
 
@@ -273,7 +276,7 @@ impl Cluster {
         }
     }
 
-    fn rest(&mut self, p: u64, key: Key, gen_: Epoch) {
+    pub(super) fn rest(&mut self, p: u64, key: Key, gen_: Epoch) {
         let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
         let words = self
             .server(p, &key)

@@ -27,6 +27,8 @@ pub struct PossibleLoss {
     pub allowed: bool,
     /// A node said so.
     pub is_told: bool,
+    /// The nodes that said so.
+    pub tellers: BTreeSet<NodeId>,
     /// Whether nodes refuse to answer until an operator has accepted it, and whether one has.
     refuses: bool,
     pub is_accepted: bool,
@@ -37,6 +39,8 @@ pub struct PossibleLoss {
     forced: BTreeSet<NodeId>,
     /// By node: of whom it knows that they had all copies: the members of then, or those that let it in.
     whole: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// The nodes that have joined before a barrier, and seen none since. They do not know whether the copies are on different machines.
+    newcomers: BTreeSet<NodeId>,
     /// Where each member ever ran.
     machines: BTreeMap<NodeId, u64>,
 }
@@ -87,6 +91,10 @@ impl PossibleLoss {
         }
         let witnessed = self.witnessed.entry(node.clone()).or_default();
         witnessed.extend(view.ids().cloned());
+        if before.is_none() && !view.vanished().is_empty() {
+            self.newcomers.insert(node.clone());
+            witnessed.extend(view.vanished().iter().map(|(id, _)| id.clone()));
+        }
         let others = || view.ids().filter(|id| *id != node).cloned().collect();
         self.whole.entry(node.clone()).or_insert_with(others);
         if !of_line {
@@ -135,6 +143,7 @@ impl PossibleLoss {
         let members: BTreeSet<NodeId> = view.ids().cloned().collect();
         self.witnessed.insert(node.clone(), members.clone());
         self.whole.insert(node.clone(), members);
+        self.newcomers.remove(node);
     }
 
     /// The survivors go on without a majority, or a cluster begins anew: what only the others held is lost.
@@ -145,6 +154,7 @@ impl PossibleLoss {
     /// A node says that something may be lost, with those.
     pub fn told(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) -> Verdict {
         self.is_told = true;
+        self.tellers.insert(node.clone());
         let witnessed = self.witnessed.entry(node.clone()).or_default();
         if let Some(here) = gone.iter().find(|id| view.contains(id)) {
             return Err(format!(
@@ -160,7 +170,8 @@ impl PossibleLoss {
         let whole = self.whole.entry(node.clone()).or_default().clone();
         let stay = whole.iter().filter(|id| !gone.contains(id)).count();
         let are_few = gone.len() <= self.backups && stay > self.backups;
-        if !forced && (are_few || self.are_one_machine(gone.iter(), whole.iter())) {
+        let is_machine = self.are_one_machine(gone.iter(), whole.iter());
+        if !forced && (are_few || is_machine && !self.newcomers.contains(node)) {
             return Err(format!(
                 "possible loss: {node} misses only {gone:?}, which its copies stand"
             ));

@@ -1,0 +1,159 @@
+//! Members that lack memory. A keeper takes the empty first version of an actor in any case, so a write may succeed or wait.
+
+use super::*;
+
+/// One writer. The home is short of memory, so it may passivate the actor before the barrier.
+const PRESSED: Cfg = Cfg {
+    clients: 1,
+    reads: false,
+    short: 0b011,
+    rests: 1,
+    ..DEGRADED
+};
+
+/// The node of that rank joins, and has room.
+fn with_newcomer(rank: u8, cfg: Cfg) -> Cfg {
+    let Cfg {
+        init,
+        joiners,
+        joins,
+        ..
+    } = joined_by(rank);
+    Cfg {
+        init,
+        joiners,
+        joins,
+        refusing: init,
+        short: cfg.short & init,
+        ..cfg
+    }
+}
+
+#[test]
+fn a_degraded_cluster_answers_reads_and_loses_nothing() {
+    let one = Cfg {
+        clients: 1,
+        reads: false,
+        ..DEGRADED
+    };
+    let table = [
+        (
+            Cfg {
+                slow_server: true,
+                ..DEGRADED
+            },
+            30_317,
+        ),
+        (
+            Cfg {
+                room_changes: 1,
+                ..one.clone()
+            },
+            4_401,
+        ),
+        (
+            Cfg {
+                full: 0b111,
+                room_changes: 2,
+                crashes: 0,
+                ..one.clone()
+            },
+            4_089,
+        ),
+        (
+            Cfg {
+                leaves: 1,
+                crashes: 0,
+                ..one.clone()
+            },
+            8_145,
+        ),
+        (PRESSED, 2_192),
+        (
+            with_newcomer(
+                0,
+                Cfg {
+                    crashes: 0,
+                    ..one.clone()
+                },
+            ),
+            21_853,
+        ),
+        (
+            Cfg {
+                backups: 2,
+                init: 0b1111,
+                refusing: 0b1111,
+                ..one
+            },
+            20_729,
+        ),
+    ];
+    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+}
+
+/// Only `TEST_DEPTH=nightly` visits all states.
+#[test]
+fn memory_is_short_beside_other_events() {
+    let degraded = Cfg {
+        live_every: 64,
+        ..DEGRADED
+    };
+    let pressed = Cfg {
+        live_every: 64,
+        ..PRESSED
+    };
+    let one = Cfg {
+        clients: 1,
+        reads: false,
+        ..degraded.clone()
+    };
+    let table = [
+        (
+            Cfg {
+                room_changes: 1,
+                ..degraded.clone()
+            },
+            54_432,
+        ),
+        (
+            Cfg {
+                short: 0b011,
+                rests: 1,
+                ..degraded.clone()
+            },
+            64_848,
+        ),
+        (
+            Cfg {
+                ops: 2,
+                slow_reports: true,
+                ..pressed.clone()
+            },
+            20_185,
+        ),
+        (with_newcomer(0, one.clone()), 113_060),
+        (with_newcomer(1, one), 102_235),
+        (
+            with_newcomer(
+                1,
+                Cfg {
+                    crashes: 0,
+                    ..pressed
+                },
+            ),
+            114_783,
+        ),
+        (
+            Cfg {
+                backups: 2,
+                init: 0b1111,
+                refusing: 0b1000,
+                crashes: 0,
+                ..degraded
+            },
+            227_264,
+        ),
+    ];
+    all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
+}

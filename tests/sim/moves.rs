@@ -1,0 +1,47 @@
+//! One run in which actors move at random, beside all faults. Most runs have casts, timers and watchers, which a move must not lose.
+
+use statekeeper::protocol::defect::Planted;
+use statekeeper::protocol::part::Input;
+
+use super::cluster::Cluster;
+use super::run::{Counts, Failure, judged, play};
+
+/// One run.
+pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
+    let mut cluster = Cluster::new(seed, planted, traced);
+    let (plan, dice) = (&mut cluster.plan, &mut cluster.naps);
+    plan.moves = dice.pick(&[5, 20, 60]).unwrap_or_default();
+    if dice.percent(70) {
+        (plan.casts, plan.timers, plan.has_watchers) = (30, 50, true);
+    }
+    let end = play(&mut cluster);
+    judged(cluster, end)
+}
+
+impl Cluster {
+    /// Begins some moves, and tries to complete those that are under way.
+    pub(super) fn move_actors(&mut self, p: u64, part: usize) {
+        let Some(process) = self.processes.get(&p).filter(|_| self.plan.moves > 0) else {
+            return;
+        };
+        let members = Vec::from_iter(process.members.view().ids().cloned());
+        for (key, gen_) in process.parts[part].owned() {
+            let target = self.naps.pick(&members);
+            if let Some(to) = target.filter(|_| self.naps.percent(self.plan.moves)) {
+                let key = key.clone();
+                self.part(p, part, Input::Move { key, gen_, to });
+            }
+            let is_moving = |cluster: &Self| {
+                let process = cluster.processes.get(&p);
+                process.is_some_and(|it| it.parts[part].engine().is_moving(&key))
+            };
+            if is_moving(self) {
+                self.rest(p, key.clone(), gen_);
+                self.count(match is_moving(self) {
+                    true => "moves that wait",
+                    false => "moves",
+                });
+            }
+        }
+    }
+}
