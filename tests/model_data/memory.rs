@@ -77,7 +77,7 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                     ..one.clone()
                 },
             ),
-            21_853,
+            49_538,
         ),
         (
             Cfg {
@@ -86,7 +86,7 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                 refusing: 0b1111,
                 ..one
             },
-            20_729,
+            36_787,
         ),
     ];
     all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));

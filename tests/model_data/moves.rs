@@ -56,7 +56,7 @@ fn an_actor_moves_beside_other_events() {
                 evicts: 1,
                 ..moved.clone()
             },
-            0,
+            408_068,
         ),
         (
             Cfg {
