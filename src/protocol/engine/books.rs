@@ -132,6 +132,11 @@ impl Handled {
         self.is_read
     }
 
+    /// Wipes what only the rules for full members read.
+    pub(super) fn forget_history(&mut self) {
+        self.is_read = false;
+    }
+
     pub(super) fn pending(&self) -> &Pending {
         &self.pending
     }

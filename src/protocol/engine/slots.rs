@@ -483,6 +483,13 @@ impl Slots {
         self.sweep.forget_history(is_surplus.then_some(key));
         self.healing.forget_history(is_unsettled.then_some(key));
         self.blanks.forget_history();
+        if !cx.layout.view().shares_load()
+            && let Some(mut own) = self.inventory.owned(key)
+        {
+            own.waiting_mut()
+                .iter_mut()
+                .for_each(|it| it.forget_history());
+        }
         self.inventory.forget_history(key, cx.tick, has_swept);
     }
 
