@@ -54,6 +54,9 @@ const IMPORT: u8 = 7;
 /// Tell the state.
 const STATE: u8 = 8;
 
+/// See [`arrival`].
+const ARRIVAL: [u8; 2] = [TIMERS, 1];
+
 /// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
 /// chain, the call waits until its client gives up.
 pub(crate) const WAITING_MAX: usize = 256;
@@ -241,6 +244,16 @@ pub(crate) fn delete() -> Request {
 /// The request for the timers of a server.
 pub(crate) fn timers() -> Request {
     request_of(Blob::from(&[TIMERS]), false)
+}
+
+/// The request that activates an actor on the target of its move. It asks for the timers, which needs no handler.
+pub(crate) fn arrival() -> Request {
+    request_of(Blob::from(&ARRIVAL), false)
+}
+
+/// Whether [`arrival`] has made the request.
+pub(crate) fn is_arrival(request: &Request) -> bool {
+    request.call() == ARRIVAL
 }
 
 /// The request for the state of a server.

@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Utc};
-use crate::protocol::growing::is_default;
 
 /// The numbers of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counts begin with the start of the node.
 // Nodes of neighbouring releases read these fields by their names.
@@ -52,43 +51,30 @@ pub struct Vitals {
     /// Its alarms.
     pub alarms: Vec<Alarm>,
     /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the allocator keeps does not count.
-    #[serde(skip_serializing_if = "is_default")]
     pub memory_used: u64,
     /// Its memory budget. None if the system names no limit, or if the node runs 0.2.8 or earlier.
-    #[serde(skip_serializing_if = "is_default")]
     pub memory_max: Option<u64>,
     /// The anonymous resident memory of its process. None if that is not measured.
-    #[serde(skip_serializing_if = "is_default")]
     pub memory_resident: Option<u64>,
     /// What its serialized states and copies take, with their dedup windows.
-    #[serde(skip_serializing_if = "is_default")]
     pub memory_stored: u64,
     /// What the passivation of all its actors would free, at least.
-    #[serde(skip_serializing_if = "is_default")]
     pub memory_active: u64,
-    /// What it would need without active actors, after the loss of the member that stores most.
-    #[serde(skip_serializing_if = "is_default")]
+    /// What it would need without active actors, after the loss of the member that would leave it most.
     pub memory_after_failover: u64,
     /// How many calls it has refused with [`CallError::Full`](crate::CallError::Full).
-    #[serde(skip_serializing_if = "is_default")]
     pub writes_refused: u64,
     /// See [`Config::actors_max`](crate::config::Config::actors_max).
-    #[serde(skip_serializing_if = "is_default")]
     pub actors_max: u64,
     /// How many bytes its records on the disk may take. None if it has no disk.
-    #[serde(skip_serializing_if = "is_default")]
     pub disk_max: Option<u64>,
     /// How many bytes a state may have.
-    #[serde(skip_serializing_if = "is_default")]
     pub state_max: u64,
     /// The largest state of each actor type that it hosts, among those that it owns or keeps.
-    #[serde(skip_serializing_if = "is_default")]
     pub largest_states: Vec<LargestState>,
-    /// How many of its actors were called in the last 30 seconds.
-    #[serde(skip_serializing_if = "is_default")]
+    /// How many of its actors were called repeatedly, and in the last 30 seconds.
     pub busy: u64,
     /// How many actors it has [moved](crate::guide::placement) to other nodes.
-    #[serde(skip_serializing_if = "is_default")]
     pub moves: u64,
 }
 

@@ -32,6 +32,8 @@ enum Call {
     Set(char, usize, ReplyTo<()>),
     /// Answers with the first letter and the length.
     Read(ReplyTo<(Option<char>, usize)>),
+    /// Answers with so many letters of the text.
+    Quote(usize, ReplyTo<String>),
     /// Doubles the text in a moment.
     DoubleLater(ReplyTo<()>),
     Double,
@@ -53,6 +55,7 @@ impl GenServer for Text {
                 to.reply(&())
             }
             Call::Read(to) => Ok(to.reply(&(text.chars().next(), text.len()))?.unchanged()),
+            Call::Quote(bytes, to) => Ok(to.reply(&text[..bytes].to_owned())?.unchanged()),
             Call::DoubleLater(to) => {
                 // The timer takes the place of these letters.
                 text.truncate(BYTES - 1_000);
@@ -204,6 +207,24 @@ async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
 }
 
 #[tokio::test]
+async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
+    let cluster = Cluster::start(3, limited).await?;
+    let nodes = nodes(&cluster, &[0, 1, 2]);
+    let (stored, _) = fill(&nodes).await;
+    for (round, node) in nodes.iter().enumerate() {
+        for number in &stored {
+            // Without an id, only the id of a forwarded call is remembered.
+            let retries = if round == 0 { PATIENCE } else { Duration::ZERO };
+            let text = text(node, *number).retry_for(retries);
+            assert_eq!(text.call(|to| Call::Quote(60_000, to)).await?.len(), 60_000);
+        }
+    }
+    let most = nodes.iter().map(|it| it.vitals().memory_stored).max();
+    assert!(most < Some(BUDGET / 100 * 82), "{most:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_for_room() -> Res {
     let sized = |config: Config| {
         let is_small = config.name.starts_with("node1");
@@ -289,21 +310,25 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
     cluster.power_off().await;
 
     budget.store(BUDGET, Relaxed);
-    let mut said = String::new();
-    let refused = until("both nodes stop", async || {
-        let (other, first) = (
-            cluster.node(1).stopped().await,
+    let reasons = async || {
+        [
             cluster.node(0).stopped().await,
-        );
-        said = first.to_string();
-        [first, other]
+            cluster.node(1).stopped().await,
+        ]
+        .map(|it| it.to_string())
+    };
+    let are_refused = async || {
+        reasons()
+            .await
             .iter()
-            .all(|it| it.to_string().contains("too little memory"))
-    });
+            .all(|it| it.contains("too little memory"))
+    };
+    // This ends when no node runs any more, or waits for them in vain.
     tokio::select! {
-        () = refused => {}
-        started = cluster.power_on() => panic!("{started:?}"),
+        () = until("both nodes stop", are_refused) => {}
+        _ = cluster.power_on() => until("both nodes have stopped", are_refused).await,
     }
+    let [said, _] = reasons().await;
     let mib_after = |words: &str| -> Res<u64> {
         let (_, rest) = said.split_once(words).ok_or(said.as_str())?;
         Ok(rest.split(' ').next().unwrap_or_default().parse()?)

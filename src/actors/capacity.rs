@@ -76,7 +76,7 @@ impl Shared {
     /// Tells the memory and the rebalancer who the members are.
     pub(super) fn note_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
-        lock(&self.rebalancer).install(view, Instant::now());
+        lock(&self.rebalancer).install(view);
     }
 }
 

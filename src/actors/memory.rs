@@ -21,7 +21,8 @@ use crate::sync::lock;
 const RESERVE_PER_RECORD: u64 = 48;
 
 /// So many copies of the largest state may be in buffers at once. They count for at most this percentage of the budget.
-const RESERVE_STATES: (u64, u64) = (12, 15);
+const BUFFERED_STATES: u64 = 12;
+const BUFFERED_PERCENT_MAX: u64 = 15;
 
 /// A call that waits takes up to so many times its size, once it is decoded and its result is encoded.
 const WAITING_FACTOR: u64 = 3;
@@ -66,6 +67,7 @@ pub(super) struct Limits {
 pub(crate) struct Memory {
     state: Mutex<State>,
     is_degraded: AtomicBool,
+    is_tight: AtomicBool,
     is_exhausted: AtomicBool,
     refused: AtomicU64,
 }
@@ -137,7 +139,7 @@ impl Memory {
         let resident = measured.unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes.unwrap_or(u64::MAX);
         let buffers =
-            (counts.largest_state * RESERVE_STATES.0).min(budget / 100 * RESERVE_STATES.1);
+            (counts.largest_state * BUFFERED_STATES).min(budget / 100 * BUFFERED_PERCENT_MAX);
         state.ledger.sample(Usage {
             budget,
             resident,
@@ -149,6 +151,8 @@ impl Memory {
             ..Usage::default()
         });
         let (own, room) = (state.ledger.own(), state.ledger.room(me));
+        self.is_tight
+            .store(!room.short.is_empty() || !room.full.is_empty(), Relaxed);
         let lacks_copies = is_syncing && !room.full.is_empty();
         self.is_degraded.store(lacks_copies, Relaxed);
         self.is_exhausted
@@ -179,6 +183,11 @@ impl Memory {
     /// Whether copies are missing while a member is full. Any write may then need room for a whole copy.
     pub(super) fn is_degraded(&self) -> bool {
         self.is_degraded.load(Relaxed)
+    }
+
+    /// Whether a member is short of memory, or full.
+    pub(super) fn is_tight(&self) -> bool {
+        self.is_tight.load(Relaxed)
     }
 
     /// Whether a member has no room even for the dedup windows to grow.

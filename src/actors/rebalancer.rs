@@ -30,8 +30,10 @@ pub(crate) struct Rebalancer {
     after: Option<Duration>,
     /// The active members.
     members: Vec<Member>,
-    /// When the members changed last, and whether none of them was new.
-    changed: (Instant, bool),
+    /// When all copies were first in place after the last change of the members.
+    settled_at: Option<Instant>,
+    /// Whether that change brought no new member.
+    has_shrunk: bool,
     shares_load: bool,
     own: Activity,
     peers: BTreeMap<NodeId, Activity>,
@@ -85,7 +87,8 @@ impl Rebalancer {
         Self {
             after,
             members: Vec::new(),
-            changed: (Instant::now(), false),
+            settled_at: None,
+            has_shrunk: false,
             shares_load: true,
             own: Activity {
                 release: xxhash_rust::xxh3::xxh3_64(release.as_bytes()),
@@ -100,12 +103,13 @@ impl Rebalancer {
     }
 
     /// Takes a view. One with the same active members changes nothing.
-    pub(super) fn install(&mut self, view: &View, now: Instant) {
+    pub(super) fn install(&mut self, view: &View) {
         let active = view.members.iter().filter(|it| view.is_active(&it.id));
         let members: Vec<Member> = active.cloned().collect();
         self.shares_load = view.shares_load();
         if members != self.members {
-            self.changed = (now, members.iter().all(|it| self.members.contains(it)));
+            (self.settled_at, self.has_shrunk) =
+                (None, members.iter().all(|it| self.members.contains(it)));
             (self.members, self.plan, self.own.is_stable) = (members, None, false);
             self.peers.retain(|id, _| view.is_active(id));
         }
@@ -131,11 +135,11 @@ impl Rebalancer {
         (busy, progress): (Vec<(Kind, u64)>, Progress),
         short: &[NodeId],
     ) {
-        let (changed_at, has_shrunk) = self.changed;
-        let wait = self
-            .after
-            .map(|it| it.saturating_mul(if has_shrunk { ABSENCE_FACTOR } else { 1 }));
-        self.own.is_stable = wait.is_some_and(|wait| now - changed_at >= wait);
+        self.settled_at = self.settled_at.or(is_available.then_some(now));
+        let factor = if self.has_shrunk { ABSENCE_FACTOR } else { 1 };
+        let times = self.settled_at.zip(self.after);
+        self.own.is_stable =
+            times.is_some_and(|(at, wait)| now - at >= wait.saturating_mul(factor));
         (self.own.is_available, self.own.busy, self.own.moves) =
             (is_available, busy, progress.moves);
         self.follow_request(now, progress);
@@ -246,15 +250,18 @@ impl Rebalancer {
     }
 
     fn make_plan(&mut self, me: &NodeId, now: Instant, short: &[NodeId]) -> Plan {
-        let members = || self.members.iter().filter(|it| !short.contains(&it.id));
         let (mut quotas, mut uneven) = (Vec::new(), BTreeSet::new());
         for &(kind, _) in &self.own.busy {
-            let hosts = members().filter(|it| it.hosts.has(kind));
-            let hosts: Vec<&NodeId> = hosts.map(|it| &it.id).collect();
             let count = |id: &&NodeId| {
                 let busy = &self.peers.get(id).unwrap_or(&self.own).busy;
                 busy.iter().find(|(it, _)| *it == kind).map_or(0, |it| it.1)
             };
+            let hosts = self.members.iter().filter(|it| it.hosts.has(kind));
+            let mut hosts: Vec<&NodeId> = hosts.map(|it| &it.id).collect();
+            // A member that is short of memory only gives actors away.
+            let mean =
+                hosts.iter().map(count).fold(0, u64::saturating_add) / hosts.len().max(1) as u64;
+            hosts.retain(|id| !short.contains(id) || count(id) > mean);
             let counts: Vec<u64> = hosts.iter().map(count).collect();
             let is_under_way = self.uneven.contains(&kind) || self.request.is_some();
             if let Some(at) = hosts.iter().position(|id| *id == me)
@@ -262,12 +269,20 @@ impl Rebalancer {
             {
                 uneven.insert(kind);
                 // Half, since the counts of the others are a moment old.
-                let transfers = hosts.iter().zip(balance::transfers(&counts, at));
+                let transfers = hosts
+                    .iter()
+                    .zip(balance::transfers(&counts, at))
+                    .filter(|(to, _)| !short.contains(to));
                 quotas
                     .extend(transfers.map(|(to, count)| (kind, (*to).clone(), count.div_ceil(2))));
             }
         }
-        let targets = members().filter(|it| it.id != *me).cloned().collect();
+        let targets = self
+            .members
+            .iter()
+            .filter(|it| it.id != *me && !short.contains(&it.id))
+            .cloned()
+            .collect();
         self.uneven = uneven;
         Plan {
             made: now,

@@ -19,6 +19,7 @@ struct Scene {
     peer: Activity,
     short: Vec<NodeId>,
     progress: Progress,
+    is_syncing: bool,
     now: Instant,
 }
 
@@ -35,6 +36,7 @@ impl Scene {
             peer,
             short: Vec::new(),
             progress: Progress::default(),
+            is_syncing: false,
             now: Instant::now(),
         };
         scene.install(&["a", "b", "c"]);
@@ -52,7 +54,10 @@ impl Scene {
             members: names.iter().map(member).collect(),
             ..View::alone(ClusterId(1), member(&"a"))
         };
-        self.rebalancer.install(&view, self.now);
+        self.rebalancer.install(&view);
+        if !self.is_syncing {
+            self.after(Duration::ZERO);
+        }
     }
 
     /// Lets that time pass. Returns how many actors may then go to each member.
@@ -63,7 +68,7 @@ impl Scene {
         }
         let counted = (vec![(kind(), 90)], self.progress);
         self.rebalancer
-            .tick((&id("a"), self.now), true, counted, &self.short);
+            .tick((&id("a"), self.now), !self.is_syncing, counted, &self.short);
         let mut moves = BTreeMap::new();
         while let Some(to) = self.rebalancer.target(0, kind(), Affinity::Anywhere) {
             *moves.entry(to.name.to_string()).or_default() += 1;
@@ -100,6 +105,17 @@ fn nothing_moves_in_the_middle_of_a_rolling_restart() {
 }
 
 #[test]
+fn the_wait_begins_when_all_copies_are_in_place() {
+    let mut scene = Scene::new(Some(AFTER));
+    scene.is_syncing = true;
+    scene.install(&["a", "b", "d"]);
+    scene.after(AFTER * 2);
+    scene.is_syncing = false;
+    assert_eq!(scene.after(Duration::ZERO), []);
+    assert_eq!(scene.after(AFTER), moves(&[("b", 15), ("d", 15)]));
+}
+
+#[test]
 fn nothing_moves_while_any_member_objects() {
     let objections: [fn(&mut Activity); 3] = [
         |it| it.is_stable = false,
@@ -121,7 +137,7 @@ fn nothing_moves_while_any_member_objects() {
 fn only_hosts_with_memory_get_actors() {
     let mut scene = Scene::new(Some(AFTER));
     scene.install(&["a", "b", "c", "frontend"]);
-    scene.short.push(id("c"));
+    scene.short = vec![id("a"), id("c")];
     assert_eq!(scene.after(AFTER), moves(&[("b", 23)]));
     assert_eq!(
         [scene.follows("c"), scene.follows("frontend")],

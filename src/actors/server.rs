@@ -5,6 +5,7 @@
 //! again from the last backup. [`server_slot`](super::server_slot) runs the servers.
 
 mod admission;
+mod done;
 mod import;
 
 use std::pin::pin;
@@ -24,11 +25,12 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry, TimerChange};
+use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 
 use self::admission::Admission;
+use self::done::Done;
 use super::condemned;
 use super::contain::{contained, discard};
 use super::instance::Instance;
@@ -76,26 +78,6 @@ struct Call<'a> {
     /// The servers that wait for the answer.
     waiting: Waiting,
     now_ms: u64,
-}
-
-/// A request that was handled.
-struct Done {
-    reply: Blob,
-    change: Change,
-    timers: Vec<TimerChange>,
-    casts: Vec<Cast>,
-}
-
-impl Done {
-    /// An outcome without casts, which leaves the timers as they are.
-    fn plain(reply: Blob, change: Change) -> Self {
-        Self {
-            reply,
-            change,
-            timers: Vec::new(),
-            casts: Vec::new(),
-        }
-    }
 }
 
 /// The result of handling a request.

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use ractor::{ActorCell, ActorId};
 
+use crate::call;
 use crate::protocol::PARTS;
 use crate::protocol::balance::{Affinity, History};
 use crate::protocol::blob::Blob;
@@ -93,12 +94,11 @@ impl Servers {
         self.idle.started(&key);
         let hosted = self.shared.types.get(&key.kind());
         let hosted = hosted.expect("a part owns only what its node hosts");
-        *self.busy.entry(key.kind()).or_default() += 1;
         self.bytes += hosted.active_bytes() + data.len();
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
         instance.set_frugal(self.take_too_much() && data.len() >= FRUGAL_FROM);
-        let (history, is_busy) = (History::new(self.ticks), true);
+        let (history, is_busy) = (History::new(self.ticks), false);
         *lock(&instance.traffic) = Some(Traffic { history, is_busy });
         let server = hosted.start(Start {
             instance: Arc::new(instance),
@@ -118,6 +118,14 @@ impl Servers {
         let server = self.get(key, gen_);
         let server = server.expect("a part gives calls only to servers that it has");
         server.instance().set_lacks_copy(lacks_copy);
+        // It counts at once, or its former owner would send more actors.
+        if call::is_arrival(&request)
+            && let Some(Traffic { history, is_busy }) = &mut *lock(&server.instance().traffic)
+        {
+            history.arrive();
+            *self.busy.entry(key.kind()).or_default() +=
+                u64::from(!std::mem::replace(is_busy, true));
+        }
         if server.queue(request) {
             self.runnable.push(server);
         }

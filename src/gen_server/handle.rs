@@ -143,7 +143,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Sends a call that nobody waits for. It is carried out once, or not at all: not if this node or the server's is lost, or
-    /// too many calls wait on one of them, or the server that casts moves before its change is backed up.
+    /// too many calls wait on one of them, or the server that casts loses its node before its change is backed up.
     ///
     /// # Errors
     /// See [`CallError`]. The call was not sent.

@@ -55,7 +55,7 @@ impl Node {
             memory_resident: memory.resident(),
             memory_stored: usage.stored,
             memory_active: usage.active,
-            memory_after_failover: ledger.after_failover(&usage),
+            memory_after_failover: ledger.after_failover(),
             writes_refused: memory.refused(),
             actors_max: shared.config.actors_max as u64,
             disk_max: shared.writer().map(Writer::bytes_max),
@@ -180,9 +180,18 @@ mod tests {
         };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
-            encoding::append(vitals, &mut bytes)
-                .map(|()| bytes)
-                .unwrap()
+            encoding::append(vitals, &mut bytes).unwrap();
+            // Releases up to 0.2.8 write only the first fields, and skip the others when they read.
+            if let (0, rmpv::Value::Map(fields)) =
+                (vitals.state_max, encoding::read(&bytes).unwrap())
+            {
+                let first = fields
+                    .into_iter()
+                    .take_while(|it| it.0.as_str() != Some("memory_used"));
+                bytes.clear();
+                rmpv::encode::write_value(&mut bytes, &rmpv::Value::Map(first.collect())).unwrap();
+            }
+            bytes
         };
         // The name of the sample is the question, so that one is recorded, too.
         check(

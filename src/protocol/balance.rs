@@ -36,7 +36,8 @@ const SCORE_MAX: u8 = 32;
 const MIXED_CALLS_MIN: u16 = 8;
 
 /// Rebalancing begins when a member is further from its share than this percentage, and ends when all are within the second one.
-const BAND: (u64, u64) = (10, 2);
+const BEGINS_AT: u64 = 10;
+const ENDS_AT: u64 = 2;
 
 /// The node through which a call came.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -92,7 +93,8 @@ impl Callers {
     }
 
     fn pattern(self, is_urgent: bool) -> Pattern {
-        let has_no_leader = self.has_dissent || self.score == 0;
+        // A single call may only have set a timer.
+        let has_no_leader = self.has_dissent || self.score <= 1;
         match self.score {
             LEANS.. => Pattern::Leans(self.leader),
             _ if self.has_dissent && is_urgent => Pattern::Mixed,
@@ -139,6 +141,8 @@ pub struct History {
     called_at: u32,
     /// The tick of the first look that found the present pattern.
     since: u32,
+    /// Whether the actor has moved here, and so was busy before.
+    has_moved: bool,
 }
 
 impl History {
@@ -148,7 +152,13 @@ impl History {
             callers: Callers::default(),
             called_at: tick,
             since: tick,
+            has_moved: false,
         }
+    }
+
+    /// Notes that the actor has moved here.
+    pub fn arrive(&mut self) {
+        self.has_moved = true;
     }
 
     /// Takes a look at the callers.
@@ -162,9 +172,10 @@ impl History {
         (self.callers, self.called_at) = (callers, tick);
     }
 
-    /// Whether the actor was called or activated recently.
+    /// Whether the actor was called repeatedly, and recently. So an import or a wave of single calls moves no other actors.
     pub fn is_busy(&self, tick: u32) -> bool {
-        tick.wrapping_sub(self.called_at) <= BUSY_TICKS
+        (self.has_moved || self.callers.calls > 1)
+            && tick.wrapping_sub(self.called_at) <= BUSY_TICKS
     }
 
     /// Where the actor should live. An operator's request is urgent, and does not wait until the traffic is sustained.
@@ -186,7 +197,7 @@ impl History {
 /// Whether members with these counts of busy actors should rebalance. `is_under_way`: whether they should before.
 pub fn is_uneven(counts: &[u64], is_under_way: bool) -> bool {
     let (total, members) = (sum(counts), counts.len() as u128);
-    let band = u128::from(if is_under_way { BAND.1 } else { BAND.0 });
+    let band = u128::from(if is_under_way { ENDS_AT } else { BEGINS_AT });
     // A member may always be less than one actor away from the mean.
     let is_off = |count: &u64| {
         let off = (u128::from(*count) * members).abs_diff(total);

@@ -6,6 +6,8 @@
 //!                      passivation   states do not grow   no new copies after a failover   nothing grows
 //! ```
 //!
+//! A member counts as having reached a mark a little earlier, since credits never use up all room.
+//!
 //! Rule: **Admission control** (memory).
 //!
 //! The owner refuses a write before it commits it, so a refused write is on no keeper. For that it needs to know the room of the keepers.
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PARTS;
 use super::engine::Room;
-use super::placement::Placement;
+use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
 use super::view::View;
 
@@ -43,6 +45,9 @@ const TIGHT: u64 = 1;
 
 /// A node that has refused copies takes them again when this percentage is free. So it does not change its mind with each buffer.
 const RESUME: u64 = 3;
+
+/// So many keys of a member show who would take over from it.
+const SAMPLES: u64 = 128;
 
 /// The memory of one member at one moment, in bytes.
 #[derive(
@@ -156,6 +161,9 @@ pub struct Ledger {
     /// While a cluster that reserves takes over from a member: this node's share of the room that the takeover leaves. The reports do not
     /// show the copies that are yet to come.
     spare: Option<u64>,
+    /// Empty unless some members share a machine or a zone. For each member that may be lost: how many of [`SAMPLES`] of its records each
+    /// member would take over. This node comes after the peers.
+    heirs: Vec<Vec<u64>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -173,7 +181,7 @@ impl Ledger {
     pub fn install(&mut self, me: &NodeId, view: &View) {
         let has_shrunk = self.peers.iter().any(|(id, _)| !view.is_active(id));
         if has_shrunk && self.reserves_for_failover() && self.spare.is_none() {
-            let rooms = self.usages().map(|it| self.failover_room(&it));
+            let rooms = self.reports().map(|(at, it)| self.failover_room(at, &it));
             self.spare = rooms.min().map(|room| room / self.peers.len() as u64);
         }
         let before = std::mem::take(&mut self.peers);
@@ -183,6 +191,10 @@ impl Ledger {
             .map(|id| (id.clone(), account(id).unwrap_or_default()))
             .collect();
         (self.placement, self.backups) = (Placement::of(view), view.terms.backups as usize);
+        self.heirs = match self.placement.is_uneven() {
+            true => self.sample_heirs(me, view),
+            false => Vec::new(),
+        };
     }
 
     /// Notes that all copies are in place.
@@ -251,25 +263,14 @@ impl Ledger {
         peers.filter_map(|(id, account)| Some((id, account.usage?)))
     }
 
-    /// What a member could not passivate after the loss of the other member that stores most. The survivors share its records evenly,
-    /// unless they have all records already. An allocator rounds each size up, by an eighth at most.
-    pub fn after_failover(&self, member: &Usage) -> u64 {
-        let survivors = self.peers.len() as u64;
-        let others = self.usages().filter(|other| other != member);
-        let lost = others
-            .map(|other| other.stored)
-            .max()
-            .unwrap_or(member.stored);
-        let share = match survivors > self.backups as u64 {
-            true => lost.saturating_add(lost / 8) / survivors,
-            false => 0,
-        };
-        member.fixed().saturating_add(share)
+    /// What this node could not passivate after the loss of the member that would leave it most.
+    pub fn after_failover(&self) -> u64 {
+        self.needs_after_failover(self.peers.len(), &self.own())
     }
 
-    /// Whether a member would be full after the loss of another one.
-    pub fn lacks_failover_room(&self, member: &Usage) -> bool {
-        self.peers.len() > self.backups && self.failover_room(member) < member.mark(TIGHT)
+    /// Whether this node would be full after the loss of a member.
+    pub fn lacks_failover_room(&self) -> bool {
+        self.would_be_full(self.peers.len(), &self.own())
     }
 
     /// Whether any member wants the cluster to keep room for a failover.
@@ -309,9 +310,9 @@ impl Ledger {
     fn renewed(&self, usage: Usage) -> Account {
         let (mut room, mut is_full) = (usage.room(GROW), usage.is_full());
         if self.reserves_for_failover() {
-            for member in self.usages() {
-                room = room.min(self.failover_room(&member));
-                is_full |= self.lacks_failover_room(&member);
+            for (at, member) in self.reports() {
+                room = room.min(self.failover_room(at, &member));
+                is_full |= self.would_be_full(at, &member);
             }
         }
         Account {
@@ -321,14 +322,68 @@ impl Ledger {
         }
     }
 
-    fn failover_room(&self, member: &Usage) -> u64 {
+    /// What the member at that position needs after the worst loss of another one. The survivors share the lost records evenly, unless they
+    /// have all records already, or zones decide. An allocator rounds each size up, by an eighth at most.
+    fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
+        let survivors = self.peers.len();
+        let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {
+            Some(heirs) => usage.stored / SAMPLES * heirs[at],
+            None if survivors > self.backups => usage.stored / survivors as u64,
+            None => 0,
+        };
+        let others = self.reports().filter(|(other, _)| *other != at);
+        // A member of an older release stores about as much as this one.
+        let assumed = || share((usize::MAX, *member));
+        let share = others.map(share).max().unwrap_or_else(assumed);
+        member
+            .fixed()
+            .saturating_add(share)
+            .saturating_add(share / 8)
+    }
+
+    fn failover_room(&self, at: usize, member: &Usage) -> u64 {
         member
             .mark(GROW)
-            .saturating_sub(self.after_failover(member))
+            .saturating_sub(self.needs_after_failover(at, member))
+    }
+
+    fn would_be_full(&self, at: usize, member: &Usage) -> bool {
+        self.peers.len() > self.backups && self.failover_room(at, member) < member.mark(TIGHT)
+    }
+
+    /// Places some keys of each member without it, and counts who gets them.
+    fn sample_heirs(&self, me: &NodeId, view: &View) -> Vec<Vec<u64>> {
+        let ids: Vec<&NodeId> = self.peers.iter().map(|(id, _)| id).chain([me]).collect();
+        let (copies, tries) = (self.backups + 1, 8 * SAMPLES * ids.len() as u64);
+        let of_lost = |lost: &&NodeId| {
+            let mut ranking = view.ranking();
+            ranking.members.retain(|(id, _)| id != *lost);
+            let (after, mut heirs) = (Placement::of_ranking(&ranking), vec![0; ids.len()]);
+            let keys = (0..tries).map(|it| (mix(it), self.placement.first(mix(it), copies)));
+            for (hash, before) in keys
+                .filter(|(_, it)| it.contains(lost))
+                .take(SAMPLES as usize)
+            {
+                let after = after.first(hash, copies);
+                for (count, id) in heirs.iter_mut().zip(&ids) {
+                    *count += u64::from(after.contains(id) && !before.contains(id));
+                }
+            }
+            heirs
+        };
+        ids.iter().map(of_lost).collect()
+    }
+
+    /// The reports, each with the position of its member.
+    fn reports(&self) -> impl Iterator<Item = (usize, Usage)> {
+        let accounts = self.peers.iter().map(|(_, it)| it).chain([&self.own]);
+        accounts
+            .enumerate()
+            .filter_map(|(at, it)| Some((at, it.usage?)))
     }
 
     fn usages(&self) -> impl Iterator<Item = Usage> {
-        self.peers().map(|(_, usage)| usage).chain(self.own.usage)
+        self.reports().map(|(_, usage)| usage)
     }
 }
 

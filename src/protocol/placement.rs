@@ -98,6 +98,11 @@ impl Placement {
         self.has_sites == other.has_sites
     }
 
+    /// Whether some members are closer to each other than others, so that they do not share the keys evenly.
+    pub fn is_uneven(&self) -> bool {
+        self.is_uneven
+    }
+
     /// How many members hold copies.
     pub fn len(&self) -> usize {
         self.active.len()

@@ -83,7 +83,6 @@ impl Driver {
         let key = &idler.key;
         if let Some(gen_) = idler.gen_.or_else(|| self.part.engine().owns(key)) {
             self.rest(key, gen_);
-            // Replies that wait will soon let it passivate, which frees more.
             if is_pressed && idler.gen_.is_some() && self.part.engine().is_idle(key) {
                 self.while_closed(key, gen_, Self::unload);
             }
@@ -106,8 +105,7 @@ impl Driver {
             return false;
         }
         self.mover.moves += 1;
-        // Any request activates the actor on its target, and this one runs no handler.
-        let (key, request) = (key.clone(), call::timers());
+        let (key, request) = (key.clone(), call::arrival());
         self.round.casts.push(Cast { key, request });
         true
     }

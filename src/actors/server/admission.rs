@@ -7,10 +7,14 @@ use crate::log::warn;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
 use crate::protocol::part::{Backup, Change, Failure};
+use crate::protocol::ring::is_long;
 
 use super::super::instance::Instance;
 use super::super::part::ThisNode;
-use super::Done;
+use super::done::Done;
+
+/// A reply up to this size may be remembered without credit. A keeper always has room for that.
+const SMALL_REPLY: usize = 200;
 
 /// One request at its actor.
 pub(super) struct Admission<'a> {
@@ -20,31 +24,37 @@ pub(super) struct Admission<'a> {
 }
 
 impl Admission<'_> {
-    /// Takes the credit for the version that a handled request would make. `done` is none if the request has failed.
+    /// Takes the credit for what a handled request would add to the backup. `done` is none if the request has failed.
     #[inline]
     pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
         let (change, timers, reply) = match done {
-            Some(done) => (&done.change, &done.timers[..], done.reply.len()),
-            None => (&Change::None, &[][..], 0),
+            Some(done) => (&done.change, &done.timers[..], &done.reply[..]),
+            None => (&Change::None, &[][..], &[][..]),
         };
-        let memory = &self.this_node.memory;
-        let is_write = matches!(change, Change::State(_)) || !timers.is_empty();
-        let makes_version = is_write || self.request.once || backup.is_ringing();
-        if !makes_version || matches!(change, Change::Deleted) {
+        let (memory, request) = (&self.this_node.memory, self.request);
+        if matches!(change, Change::Deleted) {
             return Ok(());
         }
+        let is_write = matches!(change, Change::State(_)) || !timers.is_empty();
+        let makes_version = is_write || request.once || backup.is_ringing();
         let first_copy = match backup.state() {
-            Some(state) if memory.is_degraded() && self.instance.lacks_copy() => {
+            Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
                 SLOT_BYTES + state.len()
             }
             None if is_write => SLOT_BYTES,
             Some(_) | None => 0,
         };
-        // Short replies count only at the very limit, so that writes that do not grow go on.
-        let window = match self.request.has_id() {
-            true if self.request.once && memory.is_exhausted() => reply + 1,
-            true => backup.growth_by_reply(reply),
-            false => 0,
+        // A read that makes no version counts, too: its reply goes into the record when the actor is passivated.
+        let is_remembered = request.has_id() && (makes_version || !is_long(reply.len()));
+        let window = match reply.len() {
+            // Small replies count only at the very limit, so that writes that do not grow go on.
+            len if request.once && memory.is_exhausted() => len + 1,
+            len if is_remembered && len > SMALL_REPLY && (memory.is_tight() || is_long(len)) => {
+                backup
+                    .growth_by_reply(request, reply)
+                    .saturating_sub(SMALL_REPLY)
+            }
+            _ => 0,
         };
         match first_copy + window + backup.growth(change, timers) {
             0 => Ok(()),
@@ -63,8 +73,8 @@ impl Admission<'_> {
             // A late copy of a refused call must not be carried out.
             matches!(done.change, Change::None) && !has_effects && !call::is_refusal(&done.reply)
         };
-        if let Some(Done { reply, .. }) = done.filter(|it| why == NoRoom::Full && is_read(it)) {
-            if !memory.is_exhausted() {
+        if let Some(Done { reply, .. }) = done.filter(is_read) {
+            if reply.len() <= SMALL_REPLY && !memory.is_exhausted() {
                 backup.remember_read(self.request, &reply, now_ms);
             }
             return Ran::Read(reply);
@@ -80,7 +90,8 @@ impl Admission<'_> {
             }
         };
         let reply = call::failed(&CallFailure::Passing(failure));
-        let data = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
-        Ran::Done { reply, data }
+        let version = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
+        debug_assert!(version.is_none(), "a refusal makes no version");
+        Ran::Read(reply)
     }
 }

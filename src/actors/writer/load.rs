@@ -28,8 +28,8 @@ impl Thread {
             self.store.note_refusal(true);
         }
         let this_node = self.parts.first().map(|part| Arc::clone(&part.this_node));
-        let mut scale = Scale::new(this_node.as_ref().map(|it| &it.memory));
-        match (self.read(&mut scale), scale.shortage()) {
+        let mut footprint = Footprint::new(this_node.as_ref().map(|it| &it.memory));
+        match (self.read(&mut footprint), footprint.shortage()) {
             (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
             (Ok(loaded), None) => ToDisks::Loaded(Some(Box::new(loaded))),
             (Err(error), _) => {
@@ -40,7 +40,7 @@ impl Thread {
     }
 
     /// Reads the store and the previous ones. A replacement that the disk has refused counts as done.
-    fn read(&mut self, scale: &mut Scale<'_>) -> Result<Loaded, Error> {
+    fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
         let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
         let mut contents = Contents::default();
         let dirs = match &self.to_clear {
@@ -53,16 +53,18 @@ impl Thread {
                 }
             }
             None => {
-                contents = self.store.read(|entry| scale.take(&mut stocks, entry))?;
-                scale.end_store(&stocks);
+                contents = self
+                    .store
+                    .read(|entry| footprint.take(&mut stocks, entry))?;
+                footprint.end_store(&stocks);
                 self.store.previous(false)?
             }
         };
         for dir in dirs {
             // A removal speaks only of its own store.
             let mut own = Stocks::new();
-            let old = read_store(&dir, |entry| scale.take(&mut own, entry))?;
-            scale.end_store(&own);
+            let old = read_store(&dir, |entry| footprint.take(&mut own, entry))?;
+            footprint.end_store(&own);
             if contents.add_previous(&old) {
                 previous.merge(own);
             }
@@ -78,13 +80,14 @@ impl Thread {
 }
 
 /// The percentage of the budget that a cold start may fill, and the one up to which the node then takes calls with ids.
-const FILLED: (u64, u64) = (97, 92);
+const FILLED_MAX: u64 = 97;
+const FILLED_WRITABLE: u64 = 92;
 
 /// The process is measured again after so many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
 
 /// Watches the memory while the stores are read. When it runs out, the records are only counted.
-struct Scale<'a> {
+struct Footprint<'a> {
     /// None if there is no limit.
     limit: Option<(&'a Memory, u64)>,
     /// What the node took before, and what the stores take that were read to their end.
@@ -95,10 +98,11 @@ struct Scale<'a> {
     /// Once the memory has run out: the size of each record of this store, by the hash of its key.
     sizes: HashMap<u64, u32>,
     /// The sum of these sizes, and the most that it has been.
-    counted: (u64, u64),
+    counted: u64,
+    peak: u64,
 }
 
-impl<'a> Scale<'a> {
+impl<'a> Footprint<'a> {
     fn new(memory: Option<&'a Memory>) -> Self {
         Self {
             limit: memory.and_then(|it| Some((it, it.budget()?))),
@@ -106,7 +110,8 @@ impl<'a> Scale<'a> {
             unmeasured: 0,
             overhead: None,
             sizes: HashMap::new(),
-            counted: (0, 0),
+            counted: 0,
+            peak: 0,
         }
     }
 
@@ -130,7 +135,7 @@ impl<'a> Scale<'a> {
             self.unmeasured = 0;
             let counted = self.before + stocks.bytes();
             let used = memory.resident().unwrap_or(counted);
-            if used > budget / 100 * FILLED.0 {
+            if used > budget / 100 * FILLED_MAX {
                 self.overhead = Some(used.saturating_sub(counted));
                 let stocks = std::mem::replace(stocks, Stocks::new()).0;
                 for (key, bytes) in stocks.into_iter().flat_map(Stock::into_sizes) {
@@ -141,8 +146,8 @@ impl<'a> Scale<'a> {
     }
 
     fn end_store(&mut self, stocks: &Stocks) {
-        self.before += stocks.bytes() + std::mem::take(&mut self.counted).1;
-        self.sizes = HashMap::new();
+        self.before += stocks.bytes() + std::mem::take(&mut self.peak);
+        (self.sizes, self.counted) = (HashMap::new(), 0);
     }
 
     /// Why the node cannot go on, if the memory has run out.
@@ -150,7 +155,10 @@ impl<'a> Scale<'a> {
         let ((_, budget), needed) = (self.limit?, self.before + self.overhead?);
         // An allocator rounds each size up, by an eighth at most.
         let needed = needed + needed.saturating_sub(budget) / 8;
-        let (least, advised) = (Mib(needed / FILLED.1 * 100), Mib(needed / PASSIVATE * 100));
+        let (least, advised) = (
+            Mib(needed / FILLED_WRITABLE * 100),
+            Mib(needed / PASSIVATE * 100),
+        );
         Some(format!(
             "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too",
             Mib(budget)
@@ -159,8 +167,8 @@ impl<'a> Scale<'a> {
 
     fn count(&mut self, hash: u64, bytes: usize) {
         let before = self.sizes.insert(hash, bytes as u32).unwrap_or(0);
-        self.counted.0 = self.counted.0 + bytes as u64 - u64::from(before);
-        self.counted.1 = self.counted.1.max(self.counted.0);
+        self.counted = self.counted + bytes as u64 - u64::from(before);
+        self.peak = self.peak.max(self.counted);
     }
 }
 

@@ -34,8 +34,8 @@ pub(super) fn memory_full(shared: &Shared) -> Option<String> {
 pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
     let ledger = shared.memory().ledger();
     let usage = ledger.own();
-    ledger.lacks_failover_room(&usage).then(|| {
-        let (needed, budget) = (Mib(ledger.after_failover(&usage)), Mib(usage.budget));
+    ledger.lacks_failover_room().then(|| {
+        let (needed, budget) = (Mib(ledger.after_failover()), Mib(usage.budget));
         let effect = match ledger.reserves_for_failover() {
             true => "so writes that create or grow a state are refused",
             false => "so some actors may then lack a backup and be read-only",

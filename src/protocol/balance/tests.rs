@@ -62,12 +62,14 @@ fn a_few_calls_through_other_nodes_change_nothing() {
 #[test]
 fn an_actor_that_is_rarely_called_through_its_own_node_stays_although_its_timer_fires() {
     let mut actor = Actor::new();
-    actor.after([Some(Caller::LOCAL)]);
+    actor.after([Some(Caller::LOCAL); 2]);
     assert_eq!(
         [(); 4].map(|()| actor.after([None; 9])),
         [Affinity::Here; 4]
     );
     let mut actor = Actor::new();
+    actor.after([Some(Caller::LOCAL)]);
+    assert!(!actor.history.is_busy(actor.tick), "one call is no load");
     assert_eq!(
         [(); 4].map(|()| actor.after([None; 9]))[3],
         Affinity::Anywhere

@@ -409,7 +409,7 @@ pub enum Ran {
         /// The state to back up.
         data: Option<Blob>,
     },
-    /// Handled for the first time, and nothing changed. The request has the id of a client, but there is no memory to back that up.
+    /// Handled for the first time, and nothing changed. There is no memory to back up the id of the request.
     Read(Blob),
     /// Not handled: an earlier try may have been carried out, and the server has forgotten whether it was.
     Unknown,

@@ -1,6 +1,7 @@
 //! Tests the credits for growth, the estimate of a failover, and the gauge.
 
 use super::*;
+use crate::protocol::site::Site;
 use crate::protocol::types::{ClusterId, Kind, Member};
 
 const BUDGET: u64 = 1_000_000;
@@ -103,11 +104,11 @@ fn active_actors_make_way_for_states() {
 #[test]
 fn the_alarm_for_a_failover_comes_long_before_the_refusal_unless_a_member_reserves() {
     let (fits, crowded) = (usage(500_000), usage(520_000));
-    assert_eq!(ledger(&[fits; 3]).after_failover(&fits), 781_250);
-    assert!(!ledger(&[fits; 3]).lacks_failover_room(&fits));
+    assert_eq!(ledger(&[fits; 3]).after_failover(), 781_250);
+    assert!(!ledger(&[fits; 3]).lacks_failover_room());
     let mut lenient = ledger(&[crowded; 3]);
     let key = key(&lenient, 0, true);
-    assert!(lenient.lacks_failover_room(&crowded));
+    assert!(lenient.lacks_failover_room());
     assert_eq!(lenient.admit(&key, 1), Ok(()));
     let reserving = Usage {
         reserves_for_failover: true,
@@ -147,8 +148,21 @@ fn growth_during_a_failover_does_not_take_the_room_that_was_reserved_for_it() {
 #[test]
 fn more_members_share_a_loss_and_two_have_everything_already() {
     let each = usage(640_000);
-    assert_eq!(ledger(&[each; 9]).after_failover(&each), 730_000);
-    assert_eq!(ledger(&[each; 2]).after_failover(&each), 640_000);
+    assert_eq!(ledger(&[each; 9]).after_failover(), 730_000);
+    assert_eq!(ledger(&[each; 2]).after_failover(), 640_000);
+}
+
+#[test]
+fn with_two_zones_the_other_node_of_a_zone_takes_over_alone() {
+    let (each, mut zoned) = (usage(384_000), view(4));
+    for (number, member) in zoned.members.iter_mut().enumerate() {
+        member.site = Some(Site::of(&number.to_string(), &(number / 2).to_string()));
+    }
+    let mut ledger = ledger(&[each; 4]);
+    assert_eq!(ledger.after_failover(), 384_000 + 144_000);
+    ledger.install(&id(0), &zoned);
+    assert_eq!(ledger.after_failover(), 384_000 + 432_000);
+    assert!(ledger.lacks_failover_room());
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! has all three or none. A failure is a reply like any other, so that no late copy of a failed request is carried out.
 //!
 //! A request that changed nothing, and whose client gave no id, makes no version: only the running server remembers it, and hands that
-//! over in its [`LastWords`]. The keepers need not know it. If the server moves, the node that asked sends the request again, and ignores
+//! over in its [`LastWords`]. The keepers need not know it. If its node is lost, the node that asked sends the request again, and ignores
 //! the answer to the first copy. For the same reason, a long reply to such a request is not remembered at all.
 //!
 //! This file touches nothing else. Its functions take the time since 1970 as `now_ms`, and call that only if they need it.
@@ -243,27 +243,21 @@ impl Backup {
         self.record(request, reply, change, timers, false, now_ms)
     }
 
-    /// Remembers a request that changed nothing, but makes no version for the id of its client. A long reply is not remembered.
+    /// Remembers a request that changed nothing, but makes no version for the id of its client.
     pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
-        if !is_long(reply.len()) {
-            if self.ring.is_aging() {
-                self.ring.pass(now_ms());
-            }
-            self.ring
-                .remember(request.ids(), reply, self.ring_len.into());
-            self.is_ahead = true;
+        if self.ring.is_aging() {
+            self.ring.pass(now_ms());
         }
+        self.ring
+            .remember(request.ids(), reply, self.ring_len.into());
+        self.is_ahead = true;
     }
 
-    /// By how many bytes a long reply would grow the dedup window, where it replaces the last long one. 0 for a short reply.
-    pub fn growth_by_reply(&self, reply: usize) -> usize {
-        match is_long(reply) {
-            true => self
-                .ring
-                .weight_with(reply)
-                .saturating_sub(self.ring.weight_with(0)),
-            false => 0,
-        }
+    /// By how many bytes this reply would grow the dedup window, where it may replace others. This copies the window.
+    pub fn growth_by_reply(&self, request: &Request, reply: &[u8]) -> usize {
+        let mut ring = self.ring.clone();
+        ring.remember(request.ids(), reply, self.ring_len.into());
+        ring.weight_with(0).saturating_sub(self.ring.weight_with(0))
     }
 
     /// Remembers that a request failed with this reply. Returns the new version of the backup, if there is one. If the backup has no room

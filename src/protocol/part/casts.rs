@@ -3,7 +3,7 @@
 //! Rule: **Casts** (casts and timers).
 //!
 //! The casts of a handler wait until all keepers have the state that the handler left behind, and the node has a lease. A handler that is
-//! about to call another server waits in the same way for the state that it began with. If the server moves meanwhile, its casts are
+//! about to call another server waits in the same way for the state that it began with. If the node gives the actor up meanwhile, its casts are
 //! dropped: nobody knows whether the change was backed up. This file only reads the engine.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -125,7 +125,7 @@ impl Unbacked {
         }
     }
 
-    /// Ends the wait if the version is backed up, or if the server has moved. Returns whether the wait is over.
+    /// Ends the wait if the version is backed up, or if this node no longer owns the actor. Returns whether the wait is over.
     fn try_to_end(
         &mut self,
         key: &Key,

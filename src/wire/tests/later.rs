@@ -55,6 +55,10 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     off_disk: Vec<Kind>,
     #[serde(default, skip_serializing_if = "is_default")]
+    knows_outages: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    reports_load: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -69,6 +73,8 @@ fn zoned(name: &str) -> ZonedMember {
         site: Some(Site::of("a machine", "a zone")),
         folder: None,
         off_disk: Vec::new(),
+        knows_outages: true,
+        reports_load: true,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }
