@@ -130,7 +130,7 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
         fates: &[Crash],
         ..CASTS
     };
-    holds(crash, &cases, 19_148);
+    holds(crash, &cases, 19_166);
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
@@ -147,7 +147,7 @@ fn casts_leave_in_order_beside_a_rest_a_kill_and_a_lapse_of_the_lease() {
         lapses: 1,
         ..CASTS
     };
-    holds(cfg, &[], 6_966);
+    holds(cfg, &[], 7_324);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_handler_calls_another_server_only_with_a_state_that_survives() {
         fates: &[Crash],
         ..HANDLER
     };
-    holds(crash, &[HANDLER_WAITS], 14_429);
+    holds(crash, &[HANDLER_WAITS], 14_441);
     let kill = Cfg {
         kills: 1,
         lapses: 1,
@@ -171,7 +171,7 @@ fn a_handler_stops_waiting_when_its_server_moves() {
         fates: &[Leave],
         ..HANDLER
     };
-    holds(cfg, &[HANDLER_LEAVES], 19_402);
+    holds(cfg, &[HANDLER_LEAVES], 19_472);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_timer_wakes_a_server_that_rests_or_was_killed() {
         kills: 1,
         ..TIMER
     };
-    holds(cfg, &[RINGS_TWICE, RINGS_AT_REST], 1_042);
+    holds(cfg, &[RINGS_TWICE, RINGS_AT_REST], 1_096);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn each_timer_of_a_server_and_each_round_changes_the_state_once() {
         kills: 1,
         ..TIMERS
     };
-    holds(kill, &[RINGS_TWICE, RINGS_AT_REST], 2_182);
+    holds(kill, &[RINGS_TWICE, RINGS_AT_REST], 2_329);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
         rests: 1,
         ..WATCHED
     };
-    holds(two_changes, &[TOLD_AFAR], 20_897);
+    holds(two_changes, &[TOLD_AFAR], 22_410);
     let two_watchers = Cfg {
         watchers: 2,
         ..WATCHED
@@ -240,7 +240,7 @@ fn a_watcher_follows_its_server_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[TOLD_AFAR], 23_015);
+    holds(cfg, &[TOLD_AFAR], 23_033);
 }
 
 #[test]
@@ -249,13 +249,13 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
         fates: &[Crash],
         ..HINTED
     };
-    holds(crash, &[HINT_RIGHT, HINT_GONE], 35_384);
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 35_442);
     let moved = Cfg {
         calls: &[Add, Add, Add, Add],
         rests: 1,
         ..HINTED
     };
-    holds(moved, &[HINT_RIGHT, HINT_WRONG], 5_455);
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_056);
 }
 
 /// Each deliberate defect of these rules violates a check.

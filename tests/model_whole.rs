@@ -188,7 +188,7 @@ fn the_survivor_of_two_goes_on_with_the_restarted_other() {
     holds(
         &Cfg { budget, ..TWO },
         &[goals::ANSWERED, goals::RECOVERED],
-        208_651,
+        208_763,
     );
 }
 
@@ -260,7 +260,7 @@ fn a_server_rests_between_two_requests_beside_a_crash() {
             ..THREE
         },
         &[goals::ANSWERED, goals::RECOVERED],
-        91_721,
+        92_591,
     );
 }
 
