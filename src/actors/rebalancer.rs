@@ -20,6 +20,11 @@ const ABSENCE_FACTOR: u32 = 10;
 /// How often the quotas are computed. The reports of the last moves have arrived by then.
 const PLAN_EVERY: Duration = Duration::from_millis(600);
 
+/// How many moves for balance a plan allows for each host of a type, in the whole cluster. A smaller cluster counts as one of
+/// [`HOSTS_MIN`]. That is 1,100 moves a second, which cost clients little.
+const PLANNED_PER_HOST: u64 = 165;
+const HOSTS_MIN: u64 = 4;
+
 /// A node answers a request when it has looked at all actors and has moved none for this long. That covers two plans.
 const QUIET: Duration = Duration::from_millis(1_500);
 
@@ -268,13 +273,16 @@ impl Rebalancer {
                 && balance::is_uneven(&counts, is_under_way)
             {
                 uneven.insert(kind);
-                // Half, since the counts of the others are a moment old.
-                let transfers = hosts
-                    .iter()
-                    .zip(balance::transfers(&counts, at))
-                    .filter(|(to, _)| !short.contains(to));
-                quotas
-                    .extend(transfers.map(|(to, count)| (kind, (*to).clone(), count.div_ceil(2))));
+                let transfers = hosts.iter().zip(balance::transfers(&counts, at));
+                let pace = match self.request {
+                    Some(_) => u64::MAX,
+                    None => PLANNED_PER_HOST * (hosts.len() as u64).max(HOSTS_MIN),
+                };
+                for (to, count) in transfers.filter(|(to, _)| !short.contains(to)) {
+                    // Half at most, since the counts of the others are a moment old.
+                    let quota = balance::paced(&counts, count, pace).min(count.div_ceil(2));
+                    quotas.push((kind, (*to).clone(), quota));
+                }
             }
         }
         let targets = self

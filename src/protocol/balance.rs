@@ -229,6 +229,14 @@ pub fn transfers(counts: &[u64], from: usize) -> Vec<u64> {
     (0..counts.len()).map(give).collect()
 }
 
+/// How much of a transfer may happen now, if all members together move at most about `pace` actors.
+pub fn paced(counts: &[u64], transfer: u64, pace: u64) -> u64 {
+    let mean = sum(counts) / counts.len().max(1) as u128;
+    let surplus = counts.iter().map(|it| u128::from(*it).saturating_sub(mean));
+    let share = (u128::from(transfer) * u128::from(pace)).div_ceil(surplus.sum::<u128>().max(1));
+    share.min(transfer.into()) as u64
+}
+
 fn sum(counts: &[u64]) -> u128 {
     counts.iter().copied().map(u128::from).sum()
 }

@@ -105,6 +105,19 @@ fn noise_begins_no_rebalancing_and_one_that_has_begun_goes_further() {
     assert!(!is_uneven(&[1, 1, 0], true) && is_uneven(&[2, 0], false));
 }
 
+#[test]
+fn the_members_share_the_pace_by_their_surplus() {
+    let counts = [5_000, 3_000, 0, 0];
+    assert_eq!(
+        [paced(&counts, 3_000, 100), paced(&counts, 1_000, 100)],
+        [75, 25]
+    );
+    assert_eq!(
+        [paced(&counts, 1, 100), paced(&counts, 7, u64::MAX)],
+        [1, 7]
+    );
+}
+
 proptest! {
     #[test]
     fn the_transfers_of_all_members_even_the_load(counts in prop::collection::vec(0_u64..500, 1..8)) {
