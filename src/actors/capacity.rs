@@ -87,10 +87,12 @@ async fn drop_surplus(shared: Arc<Shared>) {
         let Ok(since) = sure::begin(&shared) else {
             return;
         };
-        if sure::wait(&shared, since, shared.config.call_timeout)
-            .await
-            .is_err()
-        {
+        let mut views = shared.info.subscribe();
+        let is_durable = tokio::select! {
+            written = sure::wait(&shared, since, shared.config.call_timeout) => written.is_ok(),
+            _ = views.wait_for(|view| view.epoch != since) => false,
+        };
+        if !is_durable {
             return;
         }
     }

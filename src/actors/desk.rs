@@ -55,6 +55,12 @@ impl Desk {
 
     /// The input for all clients that wait, unless the rules are busy with earlier ones.
     pub(super) fn next_sure(&mut self) -> Option<Input> {
+        // After a new view the rules wait for its barrier, which a degraded cluster does not complete. Later calls need not wait for it.
+        let are_gone =
+            |ports: &mut Vec<oneshot::Sender<bool>>| ports.iter().all(|it| it.is_closed());
+        if self.asked.take_if(are_gone).is_some() {
+            self.waiting.retain(|(_, port)| !port.is_closed());
+        }
         if self.asked.is_some() {
             if self
                 .waiting

@@ -17,8 +17,11 @@ use crate::protocol::types::{Key, NodeId};
 use crate::protocol::view::View;
 use crate::sync::lock;
 
-/// What each record may take more for a moment: a table that doubles, and the lists of a new view.
-const RESERVE_PER_RECORD: u64 = 48;
+/// What each record may take more: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
+const RESERVE_PER_RECORD: u64 = 80;
+
+/// Growth leaves this much more free, so that all copies fit again on as many nodes after such reads.
+const WINDOW_PER_RECORD: u64 = 64;
 
 /// So many copies of the largest state may be in buffers at once. They count for at most this percentage of the budget.
 const BUFFERED_STATES: u64 = 12;
@@ -146,7 +149,8 @@ impl Memory {
             used: state.gauge.sample(resident, counted),
             active: counts.active,
             stored: counts.stored,
-            reserve: counts.records * RESERVE_PER_RECORD + buffers,
+            reserve: counts.records * (RESERVE_PER_RECORD + WINDOW_PER_RECORD) + buffers,
+            for_windows: counts.records * WINDOW_PER_RECORD,
             reserves_for_failover: state.budget.reserves_for_failover,
             ..Usage::default()
         });

@@ -168,7 +168,7 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "busy_actors",
-            "Actors that were called in the last 30 s.",
+            "Actors that were called repeatedly, and in the last 30 s.",
             Some(it.busy),
         ),
         (

@@ -66,8 +66,11 @@ pub struct Usage {
     pub active: u64,
     /// What the records take, owned or copied.
     pub stored: u64,
-    /// What a change of the view may take for a moment.
+    /// What a change of the view and the dedup windows of later reads may take.
     pub reserve: u64,
+    /// The part of the reserve that only growth must leave free. Only the member itself needs it.
+    #[serde(skip)]
+    pub for_windows: u64,
     /// Whether the member takes no copy of a key that is new to it.
     pub refuses_copies: bool,
     /// Whether the member wants the cluster to keep room for a failover.
@@ -105,6 +108,12 @@ impl Usage {
     /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its free memory, so that counts here.
     pub fn hard_room(&self) -> u64 {
         self.mark(HARD).saturating_sub(self.resident)
+    }
+
+    /// How many more bytes the copies of new keys may take.
+    fn copy_room(&self) -> u64 {
+        let reserve = self.reserve - self.for_windows;
+        Self { reserve, ..*self }.room(COPY)
     }
 
     /// How many more bytes fit below that percentage.
@@ -206,7 +215,7 @@ impl Ledger {
     pub fn sample(&mut self, mut usage: Usage) {
         let before = self.own();
         let needed = if before.refuses_copies { RESUME } else { TIGHT };
-        usage.refuses_copies = usage.room(COPY) < usage.mark(needed);
+        usage.refuses_copies = usage.copy_room() < usage.mark(needed);
         usage.sample = before.sample + 1;
         self.own.usage = Some(usage);
         self.own = self.renewed(usage);
@@ -301,7 +310,7 @@ impl Ledger {
             short: those(|_, usage| usage.is_short()),
             full: those(|account, _| account.is_full),
             refusing: those(|_, usage| usage.refuses_copies),
-            for_copies: self.own.usage.map(|own| share(own.room(COPY))),
+            for_copies: self.own.usage.map(|own| share(own.copy_room())),
             for_updates: self.own.usage.map(|own| share(own.hard_room())),
         }
     }

@@ -86,12 +86,15 @@ fn metrics_and_the_cluster_show_each_limit_with_its_use() {
     config.actors_max = 1_000;
     let (runtime, node) = start_solo(Node::builder(config).memory_max(1 << 40));
     let door = Door::open(&runtime, &node, |it| it);
-    door.call("small", r#"{"Add": [1]}"#);
+    door.call("once", r#"{"Add": [1]}"#);
+    for _ in 0..2 {
+        door.call("small", r#"{"Add": [1]}"#);
+    }
     for year in 2000..2050 {
         door.call("large", &format!(r#"{{"Note": [{year}, 1]}}"#));
     }
     let ours = |name: &str| metric(&door, &format!("statekeeper_{name}"));
-    wait_until("both actors and the larger state count", || {
+    wait_until("the two busy actors and the larger state count", || {
         ours("busy_actors") == Some(2.0)
             && ours(r#"largest_state_bytes{type="account"}"#) >= Some(200.0)
             && ours("memory_stored_bytes") >= Some(200.0)

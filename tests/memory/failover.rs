@@ -11,6 +11,10 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
     cluster.kill(3).await;
     cluster.ready().await?;
     let (mut stored, _) = fill(&nodes(&cluster, &[0, 1, 2])).await;
+    // With another name, three nodes share the keys in another way, and one may get more than it had.
+    for number in stored.split_off(stored.len() / 100 * 88) {
+        text(&cluster.node(0), number).delete().await?;
+    }
     cluster.kill(2).await;
     let survivors = nodes(&cluster, &[0, 1]);
     let says_why = |node: &Node| {

@@ -186,6 +186,7 @@ fn no_report_of_a_peer_overflows_a_sum() {
         active: 1,
         stored: most,
         reserve: most,
+        for_windows: 0,
         refuses_copies: true,
         reserves_for_failover: true,
     };

@@ -29,6 +29,7 @@ fn load() -> NodeLoad {
             active: 5,
             stored: 6,
             reserve: 7,
+            for_windows: 0,
             refuses_copies: true,
             reserves_for_failover: false,
         },
