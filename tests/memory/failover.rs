@@ -12,7 +12,7 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
     cluster.ready().await?;
     let (mut stored, _) = fill(&nodes(&cluster, &[0, 1, 2])).await;
     // With another name, three nodes share the keys in another way, and one may get more than it had.
-    for number in stored.split_off(stored.len() / 100 * 88) {
+    for number in stored.split_off(stored.len() * 88 / 100) {
         text(&cluster.node(0), number).delete().await?;
     }
     cluster.kill(2).await;
