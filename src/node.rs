@@ -826,8 +826,7 @@ impl Node {
 
     /// How many servers this node has, owned or copied; see [`Config::actors_max`].
     pub fn server_count(&self) -> usize {
-        let all = self.holdings();
-        all.owned + all.kept + all.loose
+        self.holdings().total()
     }
 
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops before, this never returns (see

@@ -56,11 +56,11 @@ pub struct Vitals {
     pub memory_max: Option<u64>,
     /// The anonymous resident memory of its process. None if that is not measured.
     pub memory_resident: Option<u64>,
-    /// What its serialized states and copies take, with their dedup windows.
+    /// The memory of its serialized states and copies, with their dedup windows.
     pub memory_stored: u64,
-    /// What the passivation of all its actors would free, at least.
+    /// The memory that the passivation of all its actors would free, at least.
     pub memory_active: u64,
-    /// What it would need without active actors, after the loss of the member that would leave it most.
+    /// The memory that the node would need without active actors, after the loss of the member that would leave it most.
     pub memory_after_failover: u64,
     /// How many calls it has refused with [`CallError::Full`](crate::CallError::Full).
     pub writes_refused: u64,
@@ -199,7 +199,7 @@ pub enum AlarmKind {
     StateNearLimit,
     /// An alarm of a node of a later release.
     #[serde(other)]
-    // It keeps the number that it had when it was the eighth variant. Serde wants it last.
+    // Serde needs this variant last. Its discriminant is public, so it stays 7.
     Other = 7,
 }
 

@@ -21,7 +21,7 @@ use statekeeper::{
 };
 use tokio::time::sleep;
 
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, until};
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -157,15 +157,6 @@ async fn flush(node: &Node) -> Res {
 async fn cut_power_and_start(cluster: &Cluster) -> Res {
     cluster.power_off().await;
     cluster.power_on().await
-}
-
-/// Waits until `condition` holds; fails with `what` if it never does.
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition().await {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// All files below a directory, sorted. A file that is deleted meanwhile may be missing.

@@ -16,7 +16,7 @@ use statekeeper::{
 };
 use tokio::time::sleep;
 
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, until};
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -94,14 +94,6 @@ async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), Call
 
 async fn read(text: &Server<Text>) -> Res<(Option<char>, usize)> {
     Ok(text.clone().retry_for(PATIENCE).call(Call::Read).await?)
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < PATIENCE, "never: {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 fn has_alarm(node: &Node, kind: AlarmKind) -> bool {

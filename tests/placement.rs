@@ -21,7 +21,7 @@ type Res<T = ()> = Result<T, BoxError>;
 
 const COUNTERS: usize = 60;
 
-/// What the handlers of one test share.
+/// The actor type, with the data that the handlers of one test share.
 #[derive(Clone, Default)]
 struct Counter {
     /// How often a handler has added.

@@ -40,7 +40,7 @@ pub(crate) struct Settings {
     pub(crate) rebalance_after: Option<Duration>,
 }
 
-/// What the clients of a node have seen since it started.
+/// The results of the calls of one node since it started.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
     pub(crate) answers: u64,

@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     pub(crate) idle: Option<Duration>,
 }
 
-/// What the writers of one node have done.
+/// The progress of the writers of one node.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// The first key that no client has taken, and the end of their range.
@@ -73,7 +73,7 @@ pub(crate) struct Reads {
     /// The states that had the right content.
     pub(crate) right: u64,
     pub(crate) retries: u64,
-    /// What was wrong with one of the others.
+    /// The error of one failed read.
     pub(crate) reason: Option<String>,
 }
 

@@ -36,7 +36,7 @@ impl Capacity {
             counts.stored += part.stored_bytes.load(Relaxed) as u64;
             counts.active += part.active_bytes.load(Relaxed) as u64;
             counts.waiting += part.load.bytes() as u64;
-            counts.records += (holdings.owned + holdings.kept + holdings.loose) as u64;
+            counts.records += holdings.total() as u64;
             let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
             counts.largest_state = largest.fold(counts.largest_state, u64::max);
             for (kind, count) in &actors.busy {
@@ -59,7 +59,7 @@ impl Capacity {
 }
 
 impl Shared {
-    /// What this node reports in a ping.
+    /// The load that this node reports in a ping.
     pub(super) fn load(&self) -> NodeLoad {
         NodeLoad {
             memory: self.memory().usage(),

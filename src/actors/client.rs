@@ -12,7 +12,6 @@ use crate::call::meter::Meter;
 use crate::call::{self, Asked, Calls, Probe, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
-use crate::log::warn;
 use crate::protocol::engine::{Answer, Located, Page, Request, Selection};
 use crate::protocol::members::Status;
 use crate::protocol::part::requests;
@@ -85,11 +84,7 @@ impl Shared {
         match answer {
             Answer::Overloaded => CallError::Overloaded,
             Answer::Full => {
-                self.memory().count_refusal();
-                let limit = &self.parts[0].this_node.throttles.refused;
-                if let Some(suppressed) = limit.pass() {
-                    warn!(node = %self.name, suppressed, "{}", CallError::Full);
-                }
+                self.parts[0].this_node.report_refusal();
                 CallError::Full
             }
             Answer::Unavailable => self.unavailable(),

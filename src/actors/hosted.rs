@@ -14,7 +14,7 @@ use super::residents::Resident;
 use super::server::{AwakeServer, Hosting};
 use super::server_slot::ServerSlot;
 
-/// What an active actor takes at least, and its ractor actor, as `benches/memory.rs` measures them.
+/// The minimum memory of an active actor and of its ractor actor, as `benches/memory.rs` measures them.
 const SHARED_BYTES: usize = 700;
 const RACTOR_BYTES: usize = 10 * 1024;
 
@@ -26,7 +26,7 @@ pub(crate) trait ServerType: Send + Sync {
     fn restart(&self) -> Restart;
     /// Whether nodes may write its servers to their disks.
     fn is_on_disk(&self) -> bool;
-    /// What each of its active actors takes besides its state.
+    /// The memory of each active actor of this type, without its state.
     fn active_bytes(&self) -> usize;
 
     /// Starts a server.

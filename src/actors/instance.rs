@@ -30,22 +30,42 @@ pub(crate) struct Instance {
     lacks_copy: AtomicBool,
     /// Whether the actor drops its decoded state after each call, since the active actors took too much memory when it started.
     is_frugal: AtomicBool,
-    /// How many outcomes and casts of direct calls are in the inbox of the part.
+    /// How many outcomes and casts of direct calls are in the inbox of the shard.
     unseen: AtomicU32,
     /// The size of the serialized state.
     bytes: AtomicU32,
     /// The [`Callers`]. Only the task that has the actor writes them.
     callers: AtomicU64,
     /// Only the driver uses this.
-    pub(super) traffic: Mutex<Option<Traffic>>,
+    pub(super) traffic: Mutex<Traffic>,
 }
 
-/// What the driver has noted of the calls of an actor.
+/// The recent calls of an actor, as the driver samples them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Traffic {
     pub(super) history: History,
     /// Whether the actor is counted among the busy ones.
-    pub(super) is_busy: bool,
+    is_busy: bool,
+}
+
+impl Traffic {
+    /// The traffic of an actor that is activated at this tick.
+    pub(super) fn new(tick: u32) -> Self {
+        Self {
+            history: History::new(tick),
+            is_busy: false,
+        }
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Sets whether the actor is busy, and updates `count`, the number of busy actors of its type.
+    pub(super) fn set_busy(&mut self, is_busy: bool, count: &mut u64) {
+        *count = *count + u64::from(is_busy) - u64::from(self.is_busy);
+        self.is_busy = is_busy;
+    }
 }
 
 impl Instance {
@@ -64,7 +84,7 @@ impl Instance {
             unseen: AtomicU32::new(0),
             bytes: AtomicU32::new(0),
             callers: AtomicU64::new(0),
-            traffic: Mutex::new(None),
+            traffic: Mutex::new(Traffic::new(0)),
         }
     }
 
@@ -106,7 +126,7 @@ impl Instance {
         self.is_open.load(Relaxed)
     }
 
-    /// Counts an item that the actor puts into the inbox of its part.
+    /// Counts an item that the actor puts into the inbox of its shard.
     pub(super) fn add_unseen(&self) {
         self.unseen.fetch_add(1, Relaxed);
     }

@@ -17,7 +17,7 @@ use crate::protocol::types::{Key, NodeId};
 use crate::protocol::view::View;
 use crate::sync::lock;
 
-/// What each record may take more: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
+/// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
 const RESERVE_PER_RECORD: u64 = 80;
 
 /// Growth leaves this much more free, so that all copies fit again on as many nodes after such reads.
@@ -44,7 +44,7 @@ pub(crate) struct Budget {
     pub(crate) ignores_process: bool,
 }
 
-/// What the shards of a node count, in bytes.
+/// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) stored: u64,
@@ -55,7 +55,7 @@ pub(super) struct Counts {
     pub(super) records: u64,
 }
 
-/// What one shard may take until the next sample.
+/// The memory limits of one shard until the next sample.
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
     pub(super) room: Room,
@@ -102,7 +102,7 @@ impl Memory {
         lock(&self.state).process.as_ref()?.bytes()
     }
 
-    /// What is known of all members.
+    /// The last known memory use of all members.
     pub(crate) fn ledger(&self) -> Ledger {
         lock(&self.state).ledger.clone()
     }

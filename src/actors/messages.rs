@@ -121,7 +121,7 @@ pub(crate) enum ToPart {
         key: Key,
         port: oneshot::Sender<bool>,
     },
-    /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The part answers when it has taken the step.
+    /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The shard answers when it has taken the step.
     DropSurplus(oneshot::Sender<()>),
     /// This life of the node is over: the part forgets everything, and goes on as another node.
     Dissolve { me: NodeId, view: View },

@@ -22,7 +22,7 @@
 //! A node with a disk also has the thread of [`writer`]. The [`desk`] of the membership orders its cuts, and each part copies its
 //! changes into them between its rounds: see [`cutting`].
 //!
-//! Ten times a second, [`capacity`] adds up the load of the parts. From it, [`memory`] decides what may grow and [`rebalancer`] what may
+//! Ten times a second, [`capacity`] adds up the load of the shards. From it, [`memory`] decides what may grow and [`rebalancer`] what may
 //! move.
 
 mod batch;

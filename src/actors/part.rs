@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use tokio::task;
 
 use crate::call::Calls;
+use crate::error::CallError;
 use crate::log::throttle::Throttle;
+use crate::log::warn;
 use crate::protocol::PARTS;
 use crate::protocol::engine::{Answer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection};
 use crate::protocol::part::requests;
@@ -54,7 +56,17 @@ pub(crate) struct ThisNode {
     pub(crate) memory: Memory,
 }
 
-/// What a part counts of its actors.
+impl ThisNode {
+    /// Counts and logs a call that is refused with [`CallError::Full`].
+    pub(super) fn report_refusal(&self) {
+        self.memory.count_refusal();
+        if let Some(suppressed) = self.throttles.refused.pass() {
+            warn!(node = %self.name, suppressed, "{}", CallError::Full);
+        }
+    }
+}
+
+/// The statistics of the actors of one shard.
 #[derive(Default)]
 pub(crate) struct ActorCounts {
     /// How many of each type are busy.
@@ -76,7 +88,7 @@ pub(crate) struct Throttles {
     /// Calls that failed, and that nobody waits for.
     pub(super) casts: Throttle,
     /// Actors and writes for which there is no room.
-    pub(super) refused: Throttle,
+    refused: Throttle,
 }
 
 /// What clients, servers and the driver of one part share.
@@ -93,7 +105,7 @@ pub(crate) struct PartHandle {
     /// What the part has, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
     pub(super) actors: Mutex<ActorCounts>,
-    /// What its slots and its active actors take, as of the last round. They must not lag behind the resident size.
+    /// The memory of its slots and of its active actors, as of the last round. These counts must not lag behind the resident size.
     pub(super) stored_bytes: AtomicUsize,
     pub(super) active_bytes: AtomicUsize,
     /// The runtime in which handlers that wait go on.
@@ -143,7 +155,7 @@ impl PartHandle {
         let may_run = self.load.has_room() && !contain::is_inside();
         // The part itself notes who waits for changes.
         let may_run = may_run && requests::watcher(&request).is_none();
-        // Only the part knows whether a keeper lacks its copy.
+        // Only the shard knows whether a keeper lacks its copy.
         let may_run = may_run && !self.this_node.memory.is_degraded();
         // A client can cast from a thread without a runtime. A handler needs one. Every task has one, which is faster to see.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());

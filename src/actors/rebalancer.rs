@@ -21,7 +21,7 @@ const ABSENCE_FACTOR: u32 = 10;
 const PLAN_EVERY: Duration = Duration::from_millis(600);
 
 /// How many moves for balance a plan allows for each host of a type, in the whole cluster. A smaller cluster counts as one of
-/// [`HOSTS_MIN`]. That is 1,100 moves a second, which cost clients little.
+/// [`HOSTS_MIN`]. That is 1,100 moves a second.
 const PLANNED_PER_HOST: u64 = 165;
 const HOSTS_MIN: u64 = 4;
 
@@ -54,11 +54,11 @@ pub(crate) struct Rebalancer {
 #[derive(Clone, Copy, Debug)]
 struct Request {
     number: u64,
-    /// What the shards had done when the request came, or when an actor moved last; and when that was.
+    /// The progress of the shards when the request came, or when an actor moved last; and when that was.
     quiet_since: (Progress, Instant),
 }
 
-/// What may move now.
+/// The moves that are allowed now.
 #[derive(Debug)]
 struct Plan {
     made: Instant,
@@ -67,7 +67,7 @@ struct Plan {
     quotas: Vec<(Kind, NodeId, u64)>,
 }
 
-/// What the shards of a node have done so far.
+/// The moves and scans of the shards of a node so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
     pub(super) moves: u64,
@@ -127,7 +127,7 @@ impl Rebalancer {
         }
     }
 
-    /// What this node reports.
+    /// The activity that this node reports.
     pub(crate) fn own(&self) -> &Activity {
         &self.own
     }

@@ -1,5 +1,5 @@
-//! The servers of a part that run here. Starts and ends them, decides about restarts, counts what they take, and finds those that may
-//! go to rest.
+//! The active actors of a shard. Starts and ends them, decides about restarts, counts their memory, and finds those that may be
+//! passivated.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -11,7 +11,7 @@ use ractor::{ActorCell, ActorId};
 
 use crate::call;
 use crate::protocol::PARTS;
-use crate::protocol::balance::{Affinity, History};
+use crate::protocol::balance::Affinity;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{Epoch, Key, Kind};
@@ -45,10 +45,10 @@ pub(super) struct Servers {
     runnable: Vec<Arc<dyn Resident>>,
     /// Whether this node leaves, and its servers have nothing to do any more: see [`retire`](Self::retire).
     are_retired: bool,
-    /// What the servers take besides their slots in the part, and what they may take.
+    /// The memory of the active actors without their slots, and its limit.
     bytes: usize,
     bytes_max: usize,
-    /// How many servers of each type are busy.
+    /// How many actors of each type are busy.
     busy: BTreeMap<Kind, u64>,
     ticks: u32,
 }
@@ -98,8 +98,7 @@ impl Servers {
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
         instance.set_frugal(self.take_too_much() && data.len() >= FRUGAL_FROM);
-        let (history, is_busy) = (History::new(self.ticks), false);
-        *lock(&instance.traffic) = Some(Traffic { history, is_busy });
+        *lock(&instance.traffic) = Traffic::new(self.ticks);
         let server = hosted.start(Start {
             instance: Arc::new(instance),
             part: Arc::clone(&self.part),
@@ -118,13 +117,11 @@ impl Servers {
         let server = self.get(key, gen_);
         let server = server.expect("a part gives calls only to servers that it has");
         server.instance().set_lacks_copy(lacks_copy);
-        // It counts at once, or its former owner would send more actors.
-        if call::is_arrival(&request)
-            && let Some(Traffic { history, is_busy }) = &mut *lock(&server.instance().traffic)
-        {
-            history.arrive();
-            *self.busy.entry(key.kind()).or_default() +=
-                u64::from(!std::mem::replace(is_busy, true));
+        // An actor that has moved here counts as busy at once, or its former owner would send more actors.
+        if call::is_arrival(&request) {
+            let mut traffic = lock(&server.instance().traffic);
+            traffic.history.arrive();
+            traffic.set_busy(true, self.busy.entry(key.kind()).or_default());
         }
         if server.queue(request) {
             self.runnable.push(server);
@@ -161,8 +158,7 @@ impl Servers {
             let kind = instance.key.kind();
             let hosted = self.shared.types.get(&kind);
             self.bytes -= hosted.map_or(0, |it| it.active_bytes()) + instance.bytes();
-            let was_busy = lock(&instance.traffic).is_some_and(|it| it.is_busy);
-            *self.busy.entry(kind).or_default() -= u64::from(was_busy);
+            lock(&instance.traffic).set_busy(false, self.busy.entry(kind).or_default());
         }
         self.idle.ended(&instance.key);
     }
@@ -175,7 +171,7 @@ impl Servers {
         (self.are_retired, self.bytes) = (false, 0);
     }
 
-    /// What the servers take besides their slots in the part.
+    /// The memory of the active actors without their slots.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -184,12 +180,12 @@ impl Servers {
         self.bytes_max = bytes;
     }
 
-    /// Whether the servers take more memory than they may.
+    /// Whether the active actors take more memory than they may.
     pub(super) fn take_too_much(&self) -> bool {
         self.bytes > self.bytes_max && !self.are_retired
     }
 
-    /// Notes the size of the next version of a server that lives here.
+    /// Notes the size of the next version of an active actor.
     pub(super) fn resize(&mut self, instance: &Instance, bytes: usize) {
         if bytes != instance.bytes() {
             self.bytes = self.bytes + bytes - instance.bytes();
@@ -197,17 +193,17 @@ impl Servers {
         }
     }
 
-    /// How many servers of each type are busy.
+    /// How many actors of each type are busy.
     pub(super) fn busy(&self) -> impl Iterator<Item = (Kind, u64)> {
         self.busy.iter().map(|(kind, count)| (*kind, *count))
     }
 
-    /// How many places the table of servers has.
+    /// How many places the table of active actors has.
     pub(super) fn places(&self) -> usize {
         self.part.residents.places()
     }
 
-    /// Notes the calls that the servers in these places have had. With an `urgency`, also tells `found` where each should live.
+    /// Notes the calls that the actors in these places have had. With an `urgency`, also tells `found` where each should live.
     pub(super) fn look_at(
         &mut self,
         places: Range<usize>,
@@ -219,22 +215,19 @@ impl Servers {
             if has_room && instance.is_frugal() {
                 instance.set_frugal(false);
             }
-            let Some(Traffic { history, is_busy }) = &mut *lock(&instance.traffic) else {
-                return;
-            };
-            history.look(instance.callers(), tick);
-            if *is_busy != history.is_busy(tick) {
-                *is_busy = !*is_busy;
-                let count = self.busy.entry(instance.key.kind()).or_default();
-                *count = if *is_busy { *count + 1 } else { *count - 1 };
+            let mut traffic = lock(&instance.traffic);
+            traffic.history.look(instance.callers(), tick);
+            let is_busy = traffic.history.is_busy(tick);
+            if is_busy != traffic.is_busy() {
+                traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
             }
             if let Some(is_urgent) = urgency {
-                found(instance, history.affinity(tick, is_urgent));
+                found(instance, traffic.history.affinity(tick, is_urgent));
             }
         });
     }
 
-    /// Takes so many of the servers that were started first, as far as they are idle. The caller passes each one on to
+    /// Takes so many of the actors that were started first, as far as they are idle. The caller passes each one on to
     /// [`looked_at`](Self::looked_at).
     pub(super) fn oldest(&mut self, count: usize) -> Vec<Idler> {
         let keys = self.idle.first(count).into_iter();

@@ -158,7 +158,7 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "memory_after_failover_bytes",
-            "The estimated need without active actors, after the loss of the member that stores most.",
+            "The estimated need without active actors, after the loss of the member that would leave it most.",
             Some(it.memory_after_failover),
         ),
         (

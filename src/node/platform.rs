@@ -18,7 +18,7 @@ use crate::sync::lock;
 /// Longer than the pause between two nodes of a usual rolling restart.
 const REBALANCE_AFTER: Duration = Duration::from_secs(30);
 
-/// What the builder was told. [`Config`] has no room for it, since programs may list all of its fields.
+/// The settings of the builder. [`Config`] has no room for them, since programs may list all of its fields.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Platform {
     /// Where the other nodes reach this one: `HOST` or `HOST:PORT`.

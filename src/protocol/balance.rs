@@ -125,15 +125,15 @@ impl From<u64> for Callers {
 /// Where an actor should live.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Affinity {
-    /// It stays where it is.
+    /// The actor stays where it is.
     Here,
-    /// It may move for balance.
+    /// The actor may move for balance.
     Anywhere,
-    /// It should move to this node.
+    /// The actor should move to this node.
     To(Caller),
 }
 
-/// What the regular looks at one actor have seen.
+/// The call history of one actor, which is sampled regularly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct History {
     callers: Callers,

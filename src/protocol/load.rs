@@ -1,4 +1,4 @@
-//! What a member reports of its load in each ping. No rule of the membership reads it, and a release up to 0.2.8 sends none.
+//! The load that a member reports in each ping. No rule of the membership reads it, and a release up to 0.2.8 sends none.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ pub struct NodeLoad {
     pub actors: Activity,
 }
 
-/// What rebalancing must know of a member.
+/// The inputs that one member gives to rebalancing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Activity {
     /// How many busy actors of each type it owns.

@@ -56,17 +56,17 @@ const SAMPLES: u64 = 128;
 pub struct Usage {
     /// The number of the sample. Each sample gives one credit.
     pub sample: u64,
-    /// What the process may take.
+    /// The memory limit of the process.
     pub budget: u64,
-    /// What the process takes, the free memory of its allocator included.
+    /// The resident memory of the process, the free memory of its allocator included.
     pub resident: u64,
     /// The same without the memory that the allocator will reuse: see [`Gauge`].
     pub used: u64,
-    /// What passivation would free.
+    /// The memory that passivation would free.
     pub active: u64,
-    /// What the records take, owned or copied.
+    /// The memory of the records, owned or copied.
     pub stored: u64,
-    /// What a change of the view and the dedup windows of later reads may take.
+    /// The memory reserved for a change of the view, and for the dedup windows of later reads.
     pub reserve: u64,
     /// The part of the reserve that only growth must leave free. Only the member itself needs it.
     #[serde(skip)]
@@ -78,7 +78,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// What passivation cannot free.
+    /// The memory that passivation cannot free.
     pub fn fixed(&self) -> u64 {
         let fixed = self.used.saturating_sub(self.active);
         fixed.saturating_add(self.reserve)
@@ -89,7 +89,7 @@ impl Usage {
         self.budget / 100 * percent
     }
 
-    /// What the active actors may take.
+    /// The memory limit of the active actors.
     pub fn active_max(&self) -> u64 {
         let room = self.mark(PASSIVATE).saturating_sub(self.fixed());
         room.max(self.mark(ACTIVE_MIN))
@@ -160,7 +160,7 @@ pub enum NoRoom {
     NoCredit,
 }
 
-/// What one node knows of the memory of all members.
+/// The memory use of all members, as one node knows it.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     placement: Placement,
@@ -272,7 +272,7 @@ impl Ledger {
         peers.filter_map(|(id, account)| Some((id, account.usage?)))
     }
 
-    /// What this node could not passivate after the loss of the member that would leave it most.
+    /// The memory that this node would need without active actors, after the loss of the member that would leave it most.
     pub fn after_failover(&self) -> u64 {
         self.needs_after_failover(self.peers.len(), &self.own())
     }
@@ -292,7 +292,7 @@ impl Ledger {
         self.usages().any(|it| it.hard_room() < it.mark(TIGHT))
     }
 
-    /// What each shard of the node `me` must know until the next sample.
+    /// The limits for each shard of the node `me` until the next sample.
     pub fn room(&self, me: &NodeId) -> Room {
         let all = || {
             self.peers
@@ -331,8 +331,8 @@ impl Ledger {
         }
     }
 
-    /// What the member at that position needs after the worst loss of another one. The survivors share the lost records evenly, unless they
-    /// have all records already, or zones decide. An allocator rounds each size up, by an eighth at most.
+    /// The memory that the member at that position needs after the worst loss of another one. The survivors share the lost records evenly,
+    /// unless they have all records already, or zones decide. An allocator rounds each size up, by an eighth at most.
     fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
         let survivors = self.peers.len();
         let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {

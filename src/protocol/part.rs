@@ -278,7 +278,7 @@ impl Part {
         self.casts.is_empty() && self.engine.is_quiet()
     }
 
-    /// Whether watchers or casts keep a server from its rest. After a rest it may change on another node, which knows neither. Only
+    /// Whether watchers or casts keep an actor active. After a passivation it may change on another node, which knows neither. Only
     /// a move goes ahead with watchers, and tells them to ask again.
     pub fn keeps_awake(&self, key: &Key) -> bool {
         let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);

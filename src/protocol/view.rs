@@ -23,7 +23,7 @@ pub struct View {
     pub leaving: Vec<NodeId>,
     /// The settings in force.
     pub terms: Terms,
-    /// What the cluster has done about losses.
+    /// The state of the recovery from lost members and stores.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub recovery: Option<Box<Recovery>>,
     /// What later releases add. All members must have the same view, so a node passes this on.
@@ -31,7 +31,7 @@ pub struct View {
     pub later: Later,
 }
 
-/// What a view says of lost members, and of the stores of its members: see `members/restore.rs`.
+/// A view's record of lost members, and of the stores of its members: see `members/restore.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
     /// Whether the members answer nobody, since they wait for folders.

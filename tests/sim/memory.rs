@@ -20,7 +20,7 @@ const KEYS: usize = 16;
 /// The longest time from the start of a node to its admission.
 const ADMISSION_MAX: u64 = 12_000;
 
-/// What the driver of a process keeps about memory.
+/// The memory pressure, as the driver of one process knows it.
 #[derive(Debug, Default)]
 pub struct Pressure {
     /// The members that refuse copies, as far as it has heard.
@@ -234,7 +234,7 @@ impl Cluster {
             short: refusing.clone(),
             full: refusing.clone(),
             refusing: refusing.clone(),
-            // One record for each part and tick.
+            // One record for each shard and tick.
             for_copies: self.budgets.get(&me.place).map(|_| 1),
             for_updates: None,
         };
@@ -250,7 +250,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the parts drop surplus records, each time after a wait for all disks.
+    /// Lets the shards drop surplus records, each time after a wait for all disks.
     fn drop_surplus(&mut self, p: u64, since: Epoch) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;

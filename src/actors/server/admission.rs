@@ -2,8 +2,6 @@
 //! reaches no keeper.
 
 use crate::call::{self, CallFailure, Passing};
-use crate::error::CallError;
-use crate::log::warn;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
 use crate::protocol::part::{Backup, Change, Failure};
@@ -36,7 +34,7 @@ impl Admission<'_> {
             return Ok(());
         }
         let is_write = matches!(change, Change::State(_)) || !timers.is_empty();
-        let makes_version = is_write || request.once || backup.is_ringing();
+        let makes_version = is_write || request.once || backup.is_timer_firing();
         let first_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
                 SLOT_BYTES + state.len()
@@ -69,7 +67,7 @@ impl Admission<'_> {
         let (memory, now_ms) = (&self.this_node.memory, || self.this_node.calls.now_ms());
         let is_read = |done: &Done| {
             let has_effects =
-                !done.timers.is_empty() || !done.casts.is_empty() || backup.is_ringing();
+                !done.timers.is_empty() || !done.casts.is_empty() || backup.is_timer_firing();
             // A late copy of a refused call must not be carried out.
             matches!(done.change, Change::None) && !has_effects && !call::is_refusal(&done.reply)
         };
@@ -82,10 +80,7 @@ impl Admission<'_> {
         let failure = match why {
             NoRoom::NoCredit => Passing::Overloaded,
             NoRoom::Full => {
-                memory.count_refusal();
-                if let Some(suppressed) = self.this_node.throttles.refused.pass() {
-                    warn!(node = %self.this_node.name, suppressed, "{}", CallError::Full);
-                }
+                self.this_node.report_refusal();
                 Passing::Full
             }
         };

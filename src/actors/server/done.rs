@@ -1,4 +1,4 @@
-//! What a request has done at its actor, before any of it is committed.
+//! The result of a request at its actor, before any of it is committed.
 
 use crate::protocol::blob::Blob;
 use crate::protocol::part::{Cast, Change, TimerChange};

@@ -90,7 +90,7 @@ const MEASURE_EVERY: usize = 512 * 1024;
 struct Footprint<'a> {
     /// None if there is no limit.
     limit: Option<(&'a Memory, u64)>,
-    /// What the node took before, and what the stores take that were read to their end.
+    /// The memory of the node before the load, and that of the stores that were read to their end.
     before: u64,
     unmeasured: usize,
     /// Once the memory has run out: what the process took then beyond the records that were counted.

@@ -59,7 +59,7 @@ pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
 
 pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
     let holdings = shared.parts.iter().map(|part| *lock(&part.holdings));
-    let counts: Vec<usize> = holdings.map(|it| it.owned + it.kept + it.loose).collect();
+    let counts: Vec<usize> = holdings.map(|it| it.total()).collect();
     // Each shard has its share of the limit.
     let (fullest, max) = (counts.iter().max()? * PARTS, shared.config.actors_max);
     is_near(fullest as u64, max as u64).then(|| {

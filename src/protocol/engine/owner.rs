@@ -101,8 +101,9 @@ impl Owner<'_> {
         }
         // A request with the id of a client makes a version, unless it is a retry.
         let request = pending.request();
-        let may_be_write = changed || request.once || request.again && self.may_remember(request);
-        let is_read = is_first_read || !may_be_write;
+        let may_be_write =
+            || changed || request.once || request.again && self.may_remember(request);
+        let is_read = is_first_read || !may_be_write();
         let handled = self.books.hold_reply(pending, self.own.ver, is_read, reply);
         self.own.waiting_mut().push_back(handled);
         if changed {
@@ -185,7 +186,7 @@ impl Owner<'_> {
             && self.own.waiting.is_empty()
             && self.own.keepers.iter().any(is_refused)
         {
-            // There may be many such keys, for a long time. The healing sends them again when there is room.
+            // There may be many such keys, for a long time. Re-replication sends them again when there is room.
             self.own.leave_to_healing();
         } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
             self.own.replicate(self.cx.tick, out);
@@ -246,12 +247,14 @@ pub(super) fn revisit_lagging(
 
 /// Whether a read of that version may be answered although keepers that refuse copies lack it.
 fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
-    let keepers = own.keepers.iter();
-    let (having, lacking): (Vec<_>, Vec<_>) = keepers.partition(|(_, acked)| *acked >= Some(ver));
-    let holders = having.iter().map(|(id, _)| id).chain([cx.layout.me()]);
-    let is_reported = cx.lost.would_report(&cx.layout, &Vec::from_iter(holders));
-    lacking.iter().all(|(id, _)| cx.room.refusing.contains(id))
-        && (is_reported && own.is_unsettled() || cx.planted.has(Defect::ReadWithoutLoss))
+    let having = own.keepers.iter().filter(|(_, acked)| *acked >= Some(ver));
+    let is_reported = || {
+        let holders = having.map(|(id, _)| id).chain([cx.layout.me()]);
+        cx.lost.would_report(&cx.layout, &Vec::from_iter(holders))
+    };
+    let mut lacking = own.keepers.iter().filter(|(_, acked)| *acked < Some(ver));
+    lacking.all(|(id, _)| cx.room.refusing.contains(id))
+        && (own.is_unsettled() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
 }
 
 /// The version from which a server may answer reads by itself: the latest one, if all keepers have it and no reply waits for them.

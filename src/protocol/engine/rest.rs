@@ -72,7 +72,7 @@ impl Rests {
         self.count
     }
 
-    /// Puts a server to rest that [may rest](may_rest).
+    /// Passivates an actor for which [`may_rest`] holds.
     pub(super) fn rest(
         &mut self,
         cx: &Context,
@@ -117,7 +117,7 @@ pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, ge
     if !is_in_time || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX && !may_lag {
         return false;
     }
-    // No sweep changes what is read here but the keepers, and these count only when the sweep has ended.
+    // Of the fields that are read here, a sweep changes only the keepers. They count only when the sweep has ended.
     let own = slots.unswept().get(key).and_then(Slot::as_own);
     let is_refused = |own: &Own| {
         let is_new = |id: &&NodeId| *id != layout.me() && own.keeper_ids().all(|it| it != *id);

@@ -1,4 +1,4 @@
-//! What a shard does when members run out of memory. `protocol/memory.rs` decides who does.
+//! The rules of a shard for members that run out of memory. `protocol/memory.rs` decides which members those are.
 //!
 //! Rule: **Full members** (memory).
 //!

@@ -63,6 +63,13 @@ pub struct Holdings {
     pub unsettled: usize,
 }
 
+impl Holdings {
+    /// The number of records, owned or copied.
+    pub fn total(&self) -> usize {
+        self.owned + self.kept + self.loose
+    }
+}
+
 /// A key whose slot, if there is one, fits the installed view. It is a borrow, so no rule can keep it for a later step.
 #[derive(Clone, Copy)]
 pub(super) struct Swept<'a>(&'a Key);

@@ -129,7 +129,7 @@ impl Copies {
         self.vanished.keys()
     }
 
-    /// Who vanished, and where they ran.
+    /// The members that vanished, each with its site.
     pub(super) fn vanished_sites(&self) -> Vec<(NodeId, Option<Site>)> {
         self.vanished.clone().into_iter().collect()
     }

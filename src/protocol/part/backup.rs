@@ -124,7 +124,7 @@ impl Backup {
         })
     }
 
-    /// Lets a large state share the memory of `data`, the encoded form of this backup. The part keeps that anyway.
+    /// Lets a large state share the memory of `data`, the encoded form of this backup. The shard keeps that anyway.
     pub fn share(&mut self, data: &Blob) {
         if data.len() >= SHARED_FROM {
             self.state = snapshot::state(data).map(|state| data.slice(state));
@@ -195,8 +195,8 @@ impl Backup {
         timer
     }
 
-    /// Whether the request in hand rings a timer.
-    pub fn is_ringing(&self) -> bool {
+    /// Whether the request in hand fires a timer.
+    pub fn is_timer_firing(&self) -> bool {
         self.rung.is_some()
     }
 

@@ -101,7 +101,7 @@ pub enum Input {
         gen_: Epoch,
         words: Option<LastWords>,
     },
-    /// An actor should move to the member `to`. The part defers its requests, and the next `Rest` that succeeds completes the move.
+    /// An actor should move to the member `to`. The shard defers its requests, and the next `Rest` that succeeds completes the move.
     Move { key: Key, gen_: Epoch, to: NodeId },
 
     /// This is what the members report of their memory now.

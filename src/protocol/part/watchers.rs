@@ -3,9 +3,8 @@
 //! Rule: **Watchers** (casts and timers).
 //!
 //! A node asks for the version of a server, and thereby to be told of the next change. We tell it once, when all keepers have that change.
-//! Then it asks again. A watched server does not go to rest, and a move counts as a change.
-//! Only speed depends on this: the other node also asks again with each new view,
-//! and from time to time. This file only reads the engine.
+//! Then it asks again. A watched actor is not passivated, and a move counts as a change. Only speed depends on this: the other node
+//! also asks again with each new view, and from time to time. This file only reads the engine.
 
 use std::collections::BTreeMap;
 

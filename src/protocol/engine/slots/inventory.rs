@@ -18,7 +18,7 @@ use crate::protocol::engine::store::table::Table;
 use crate::protocol::engine::store::timers::Timers;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
-/// What a slot takes besides its snapshot: its box, and its places in the table.
+/// The memory of a slot without its snapshot: its box, and its places in the table.
 pub const SLOT_BYTES: usize = 128;
 
 /// The slots, and what is derived from them.
@@ -34,9 +34,9 @@ struct Derived {
     stamp: Stamp,
     /// How many slots with this stamp lack copies.
     unsettled: usize,
-    /// What the slots take, each counted with [`SLOT_BYTES`].
+    /// The memory of the slots, each counted with [`SLOT_BYTES`].
     bytes: usize,
-    /// Whether a slot may lack copies that is in no list. The healing then walks through the table.
+    /// Whether a slot may lack copies that is in no list. Re-replication then walks through the table.
     has_unlisted: bool,
     /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. A key that only
     /// the barrier of this epoch waits for is in `healing` alone.
