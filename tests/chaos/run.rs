@@ -88,7 +88,6 @@ impl Setup {
         witness.look_for_losses(&fleet);
         witness.read_logs(&fleet);
         let mut calls = clients.calls();
-        let losses = witness.confirm(losses);
         if findings.is_empty() {
             findings.extend(last_reads(&fleet, &mut calls, losses.is_empty()).err());
         }
@@ -97,7 +96,7 @@ impl Setup {
         if !self.may_lose {
             let said = witness
                 .losses
-                .keys()
+                .iter()
                 .map(|said| format!("no more was lost than the backups can bear, and yet: {said}"));
             findings.extend(said);
         }
@@ -133,14 +132,15 @@ impl Setup {
                 due.clone_from(&self.faults);
             }
             let fault = due.swap_remove(dice.between(0, due.len() as u64) as usize);
-            let from = fleet.now();
+            let (from, reported) = (fleet.now(), reported_losses(fleet));
             let done = fault.apply(fleet, dice);
-            if fault.costs(fleet.running().len()) > self.plan.backups {
-                let until = fleet.now();
+            let until = fleet.now();
+            calm(dice);
+            let may_lose = fault.costs(fleet.running().len()) > self.plan.backups;
+            if may_lose && reported_losses(fleet) > reported {
                 losses.push(Loss { from, until });
             }
             done?;
-            calm(dice);
             clients.settled();
             if self.impatient && judge(&clients.calls(), losses, &clients.wrong()).is_some() {
                 break;
@@ -188,6 +188,16 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
         }
     }
     Ok(())
+}
+
+/// How often the nodes have logged a possible loss. A look at `view` could miss it, since it ends when the nodes return with their disks.
+fn reported_losses(fleet: &Fleet) -> usize {
+    let logs = fs::read_dir(fleet.sandbox.path("log")).expect("the logs");
+    let texts = logs
+        .flatten()
+        .flat_map(|log| fs::read_to_string(log.path()));
+    let count = |text: String| text.matches("possible loss").count();
+    texts.map(count).sum()
 }
 
 fn calm(dice: &mut Dice) {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use super::clients::Clients;
 use super::fleet::Fleet;
-use super::history::Loss;
 use super::process::Process;
 use crate::support::dice::Dice;
 use crate::support::node::{View, short};
@@ -18,8 +17,6 @@ use crate::support::node::{View, short};
 const PAUSE: Duration = Duration::from_millis(100);
 /// For a node that is frozen.
 const GLANCE: Duration = Duration::from_millis(400);
-/// How long it may take until somebody looks.
-const HEARD_WITHIN: Duration = Duration::from_millis(500);
 /// How many players are looked for in a round.
 const SOUGHT: usize = 3;
 /// How many findings are kept: the first says it all.
@@ -33,8 +30,8 @@ pub(crate) struct Witness {
     /// How often a player was seen on its node, and with its keepers.
     pub(crate) seen: usize,
     pub(crate) placed: usize,
-    /// What the nodes said of possible losses, and when that was first seen.
-    pub(crate) losses: BTreeMap<String, Duration>,
+    /// What the nodes said of possible losses.
+    pub(crate) losses: BTreeSet<String>,
     /// What must not be.
     pub(crate) findings: Vec<String>,
 }
@@ -71,11 +68,11 @@ impl Witness {
 
     /// No two nodes have one player in one epoch.
     fn owners_on(&mut self, fleet: &Fleet, node: &Arc<Process>) {
-        let Some(before) = self.view_of(fleet, node) else {
+        let Some(before) = self.view_of(node) else {
             return;
         };
         let players = node.ask_within("local_players", GLANCE);
-        let (Some(players), Some(after)) = (players, self.view_of(fleet, node)) else {
+        let (Some(players), Some(after)) = (players, self.view_of(node)) else {
             return;
         };
         // Else its parts may be in another epoch than its view.
@@ -123,33 +120,18 @@ impl Witness {
         }
     }
 
-    fn view_of(&mut self, fleet: &Fleet, node: &Process) -> Option<View> {
+    fn view_of(&mut self, node: &Process) -> Option<View> {
         let lines = node.ask_within("view", GLANCE)?;
-        for line in lines
-            .iter()
-            .filter(|line| line.starts_with("POSSIBLE LOSS"))
-        {
-            self.losses
-                .entry(line.clone())
-                .or_insert_with(|| fleet.now());
-        }
+        let losses = lines.iter().filter(|it| it.starts_with("POSSIBLE LOSS"));
+        self.losses.extend(losses.cloned());
         Some(View::of(&lines))
     }
 
     /// What all nodes that run say of losses now.
     pub(crate) fn look_for_losses(&mut self, fleet: &Fleet) {
         for node in fleet.nodes() {
-            self.view_of(fleet, &node);
+            self.view_of(&node);
         }
-    }
-
-    /// Those windows in which something may have been lost, and in or soon after which the nodes said so.
-    pub(crate) fn confirm(&self, windows: Vec<Loss>) -> Vec<Loss> {
-        let said = |loss: &Loss| {
-            let heard = loss.from..loss.until + HEARD_WITHIN;
-            self.losses.values().any(|at| heard.contains(at))
-        };
-        windows.into_iter().filter(said).collect()
     }
 
     /// No node ended by itself, none found an invariant broken.
