@@ -111,10 +111,11 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
 /// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
 /// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, a full shutdown, a late grant after a move, and a loss just after a degraded read or an early drop.
+/// pause, repeated timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a degraded read or an early drop.
 /// Runs with disks are slow, and miss thirteen more. The model checks find them, or the tests of the rule.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 43] = [
+const UNSEEN: [Defect; 44] = [
+    Defect::RouteIgnored,
     Defect::MoveKeepsClaims,
     Defect::ReadWithoutLoss,
     Defect::BarrierSkipsRead,

@@ -103,6 +103,8 @@ defects! {
     WatchedRests,
     /// A request follows a hint to a node that is no active member any more.
     HintUnchecked,
+    /// A request goes to the new owner while earlier ones are in flight to the former owner.
+    RouteIgnored,
     /// The requests that were deferred for a move count as older than the passivation, so an old grant is valid again.
     MoveKeepsClaims,
     /// A move does not wait until the keepers have the state and all replies have left.
@@ -312,7 +314,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 101);
+        assert_eq!(Defect::ALL.len(), 102);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

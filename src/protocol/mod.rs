@@ -57,7 +57,8 @@
 //!   whatever a record of an earlier epoch says.
 //! - **Hints** (`part/hints.rs`). A node forwards a request without a claim to the member that owned the key a moment ago. A hint
 //!   may be wrong in any way: the receiver follows no hint of its own, but asks the home.
-//! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is.
+//! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is. In a degraded cluster it inquires first,
+//!   and the owner answers, too.
 //! - **Census** (`engine/census.rs`). All members together list or count the keys of a range, each those whose home it is,
 //!   within one view. For an export they list the backups, too.
 //!
@@ -153,7 +154,7 @@
 //!   too much waits.
 //! - **Forwarding** (`engine/forwards.rs`). Only the node of the client forwards a request, and sends it again until it is
 //!   answered, also under a new view. Any other node names the owner. So requests do not go in circles, and the node of the client
-//!   always knows who has its request.
+//!   always knows who has its request. The requests of one key are in flight to one node at a time, so a move keeps their order.
 //! - **Ids of nodes** (`ring/issuer.rs`). A node that forwards a request gives it an id, and says how many of its latest ids may
 //!   still be retried.
 //! - **Replies** (`ring.rs`). A server remembers the replies to requests that may be retried, with its state. It forgets those to

@@ -25,6 +25,7 @@ pub const KEPT: &str = "a write is answered only when all keepers have it";
 pub const READABLE: &str =
     "after one loss every node answers reads, although members refuse copies";
 pub const ARRIVES: &str = "a move reaches its target if no message is lost";
+pub const ORDERED: &str = "the requests of a node are in flight to one node at a time";
 pub const UNBROKEN: &str = "a part never finds an invariant broken";
 pub const UNDEADLY: &str =
     "a call ends at most two nodes, and the second one only when all copies are in place";
@@ -280,6 +281,9 @@ impl Model for Cfg {
             Property::<Self>::always(I1_OWN, |_, w| w.flags & flags::TWO_OWNERS == 0),
             Property::<Self>::always(HOSTED, |_, w| w.flags & flags::GUEST == 0),
             Property::<Self>::always(UNBROKEN, |_, w| w.flags & flags::BROKEN == 0),
+            Property::<Self>::always(ORDERED, |_, w| {
+                w.living().all(|(_, it)| it.engine().forwards_in_order())
+            }),
             Property::<Self>::always(I3, |_, w| !has_duplicate(w)),
             Property::<Self>::always(UNDEADLY, |_, w| w.flags & flags::DEADLY == 0),
             Property::<Self>::sometimes("every operation is acknowledged", |cfg: &Cfg, w| {

@@ -263,6 +263,18 @@ fn a_move_that_keeps_its_claims_makes_two_owners() {
 }
 
 #[test]
+fn a_request_that_ignores_its_route_can_overtake_an_earlier_one() {
+    let two_clients = Cfg {
+        ops: 1,
+        clients: 2,
+        hints: true,
+        live_every: 0,
+        ..MOVED
+    };
+    violates(ORDERED, Defect::RouteIgnored, two_clients);
+}
+
+#[test]
 fn a_move_without_a_drain_leaves_a_request_unanswered() {
     violates(I4, Defect::MoveWithoutDrain, MOVED);
 }

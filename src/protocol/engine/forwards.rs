@@ -2,19 +2,24 @@
 //! passes on no request of a peer, but names the owner to that peer. So requests do not go in circles, and the node of the client
 //! always knows who has its request.
 //!
+//! The requests of one key are in flight to one node at a time. When that node names another owner, the request is *held*, and so is
+//! each new one. When none is in flight any more, all leave in their order. Otherwise new requests would overtake those that are still on
+//! their way back, and the dedup window of the actor would take these for late copies (`ring.rs`).
+//!
 //! Rule: **Forwarding** (retries).
 //!
-//! [`Forwards`] owns the forwarded requests, their tokens, and the peers without a connection. It reads the context, and gets ids
+//! [`Forwards`] owns the forwarded requests, their tokens and routes, and the peers without a connection. It reads the context, and gets ids
 //! from the books.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::books::{Books, Pending};
 use super::context::Context;
 use super::effect::Effects;
 use super::messages::{Answer, Msg};
 use super::store::index::Index;
-use crate::protocol::types::{Key, NodeId, NodeName};
+use crate::protocol::defect::Defect;
+use crate::protocol::types::{Key, NodeId, NodeName, spread};
 use crate::protocol::view::View;
 
 /// The requests of this node's clients that other nodes handle.
@@ -24,10 +29,24 @@ pub(super) struct Forwards {
     by_token: Index<Forwarded>,
     /// For the driver's token of each request: the token under which we forwarded it.
     forwarded_as: Index<u64>,
+    /// By the hash of the key. Two keys with one hash share a route, which costs a detour.
+    routes: Index<Route>,
     last_token: u64,
     /// The peers whose connection has ended, until any peer is connected.
     unlinked: BTreeSet<NodeId>,
 }
+
+/// Where the requests of a key go, as long as one of them is in flight.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Route {
+    to: NodeId,
+    in_flight: usize,
+    /// The tokens of the held requests. None until one is redirected.
+    held: Option<BTreeSet<u64>>,
+}
+
+/// The requests that are no longer forwarded, since this node was named as their owner. Each comes with its token.
+pub(super) type Returned = Vec<(u64, Outbound)>;
 
 /// A request that another node handles. Other rules see it only when it is taken out of [`Forwards`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -36,7 +55,8 @@ pub(super) struct Forwarded {
     pub(super) outbound: Outbound,
     /// Whether `to` may have received it. Not if the connection was down whenever we sent it.
     pub(super) has_left: bool,
-    sent_at: u64,
+    /// None while it is held.
+    sent_at: Option<u64>,
 }
 
 /// A request that is for another node.
@@ -66,7 +86,7 @@ impl Forwards {
         self.send(cx, books, owner, Outbound { key, pending, dead }, out);
     }
 
-    /// Forwards a request of a client of this node. Returns the token under which it has left.
+    /// Forwards a request of a client of this node. It follows the route of its key, unless it is a suspect. Returns its token.
     pub(super) fn send(
         &mut self,
         cx: &Context,
@@ -81,47 +101,91 @@ impl Forwards {
         if let Some(of_driver) = outbound.pending.token() {
             self.forwarded_as.insert(of_driver, token);
         }
+        let route = self
+            .routes
+            .get_or_insert(spread(outbound.key.hash()), || Route::new(to.clone(), 0));
+        let follows = outbound.dead.is_empty() && !cx.planted.has(Defect::RouteIgnored);
         let mut forwarded = Forwarded {
             to,
             outbound,
             has_left: false,
-            sent_at: cx.tick,
+            sent_at: None,
         };
-        forwarded.send(token, cx.tick, &self.unlinked, out);
+        if follows && forwarded.to != route.to {
+            forwarded.to = route.to.clone();
+        }
+        if let Some(held) = route.held.as_mut().filter(|_| follows) {
+            held.insert(token);
+        } else {
+            route.in_flight += 1;
+            forwarded.send(token, cx.tick, &self.unlinked, out);
+        }
         self.by_token.insert(token, forwarded);
         token
     }
 
-    /// Takes out the request that `from` has answered. If the answer names another node as the owner, the request goes there instead.
+    /// Takes out the request that `from` has answered.
     pub(super) fn take_answered(
         &mut self,
         cx: &Context,
         from: &NodeId,
         token: u64,
-        answer: &Answer,
         out: &mut dyn Effects,
-    ) -> Option<Forwarded> {
-        let mut forwarded = self.by_token.remove_if(token, |f| f.to == *from)?;
-        if let Answer::Elsewhere(owner) = answer
-            && owner != cx.layout.me()
-        {
-            if cx.layout.is_active(owner) {
-                (forwarded.to, forwarded.has_left) = (owner.clone(), false);
-                forwarded.send(token, cx.tick, &self.unlinked, out);
-            }
-            self.by_token.insert(token, forwarded);
-            return None;
-        }
-        if let Some(of_driver) = forwarded.outbound.pending.token() {
+    ) -> Option<(Pending, Returned)> {
+        let forwarded = self.by_token.remove_if(token, |it| it.is_at(from))?;
+        let Outbound { key, pending, .. } = forwarded.outbound;
+        if let Some(of_driver) = pending.token() {
             self.forwarded_as.remove(of_driver);
         }
-        Some(forwarded)
+        Some((pending, self.end_flight(cx, key.hash(), out)))
+    }
+
+    /// Holds a request for `owner`, whom `from` has named in place of an answer.
+    pub(super) fn redirect(
+        &mut self,
+        cx: &Context,
+        from: &NodeId,
+        token: u64,
+        owner: NodeId,
+        out: &mut dyn Effects,
+    ) -> Returned {
+        let is_owner = owner == *cx.layout.me() || cx.layout.is_active(&owner);
+        let forwarded = self.by_token.get_mut(token);
+        let Some(forwarded) = forwarded.filter(|it| it.is_at(from) && is_owner) else {
+            return Vec::new();
+        };
+        (forwarded.to, forwarded.has_left, forwarded.sent_at) = (owner.clone(), false, None);
+        let hash = forwarded.outbound.key.hash();
+        if let Some(route) = self.routes.get_mut(spread(hash)) {
+            route.to = owner;
+            route.held.get_or_insert_default().insert(token);
+        }
+        self.end_flight(cx, hash, out)
+    }
+
+    /// Takes out the request of a client that gave up.
+    pub(super) fn withdraw(
+        &mut self,
+        cx: &Context,
+        of_driver: u64,
+        out: &mut dyn Effects,
+    ) -> Option<(Pending, Returned)> {
+        let token = self.forwarded_as.remove(of_driver)?;
+        let forwarded = self.by_token.remove(token)?;
+        let Outbound { key, pending, .. } = forwarded.outbound;
+        if forwarded.sent_at.is_some() {
+            return Some((pending, self.end_flight(cx, key.hash(), out)));
+        }
+        if let Some(route) = self.routes.get_mut(spread(key.hash())) {
+            route.held.get_or_insert_default().remove(&token);
+        }
+        Some((pending, Vec::new()))
     }
 
     /// Sends the requests again that have had no answer for `age` ticks.
     pub(super) fn resend(&mut self, tick: u64, age: u64, out: &mut dyn Effects) {
         self.by_token.for_each_mut(|token, forwarded| {
-            if tick >= forwarded.sent_at + age {
+            if forwarded.sent_at.is_some_and(|at| tick >= at + age) {
                 forwarded.outbound.pending.mark_as_retry();
                 forwarded.send(token, tick, &self.unlinked, out);
             }
@@ -132,13 +196,8 @@ impl Forwards {
     pub(super) fn recall(&mut self, view: &View) -> impl Iterator<Item = Forwarded> + use<> {
         self.unlinked.retain(|peer| view.contains(peer));
         self.forwarded_as.clear();
+        self.routes.clear();
         std::mem::take(&mut self.by_token).into_values()
-    }
-
-    /// Takes out the request of a client that gave up.
-    pub(super) fn withdraw(&mut self, of_driver: u64) -> Option<Pending> {
-        let token = self.forwarded_as.remove(of_driver)?;
-        Some(self.by_token.remove(token)?.outbound.pending)
     }
 
     /// Notes that the connection to a peer has ended.
@@ -154,7 +213,7 @@ impl Forwards {
     /// Whether the request under this token is with a node whose connection has ended.
     pub(super) fn is_cut_off(&self, token: u64) -> bool {
         let forwarded = self.by_token.get(token);
-        forwarded.is_some_and(|f| self.unlinked.contains(&f.to))
+        forwarded.is_some_and(|f| f.sent_at.is_some() && self.unlinked.contains(&f.to))
     }
 
     /// Whether the request with this token still waits for its answer.
@@ -166,11 +225,27 @@ impl Forwards {
         self.by_token.iter().map(|(_, f)| &f.outbound.pending)
     }
 
-    /// Whether the driver's tokens lead to the right requests.
+    /// Whether the driver's tokens lead to the right requests, and the routes count them rightly.
     pub(super) fn is_consistent(&self) -> bool {
-        let all = self.by_token.iter();
-        let tokens = all.filter_map(|(token, f)| Some((f.outbound.pending.token()?, token)));
-        self.forwarded_as == tokens.collect()
+        let all = || self.by_token.iter();
+        let tokens = all().filter_map(|(token, f)| Some((f.outbound.pending.token()?, token)));
+        let is_counted = |(hash, route): (u64, &Route)| {
+            let of_key = all().filter(|(_, it)| spread(it.outbound.key.hash()) == hash);
+            let (held, sent): (Vec<_>, Vec<_>) = of_key.partition(|(_, it)| it.sent_at.is_none());
+            let held = held.iter().map(|(token, _)| token);
+            !sent.is_empty()
+                && sent.len() == route.in_flight
+                && held.eq(route.held.iter().flatten())
+        };
+        self.forwarded_as == tokens.collect() && self.routes.iter().all(is_counted)
+    }
+
+    /// Whether the requests of each key are in flight to one node, suspects aside.
+    pub(super) fn is_ordered(&self) -> bool {
+        let mut nodes = BTreeMap::new();
+        let all = self.by_token.iter().map(|(_, it)| it);
+        all.filter(|it| it.sent_at.is_some() && it.outbound.dead.is_empty())
+            .all(|it| *nodes.entry(&it.outbound.key).or_insert(&it.to) == &it.to)
     }
 
     /// Wipes what no later step depends on.
@@ -180,11 +255,57 @@ impl Forwards {
             self.last_token = 0;
         }
     }
+
+    /// Notes that a request of the key with this hash is no longer in flight. After the last one, the held requests leave.
+    fn end_flight(&mut self, cx: &Context, hash: u64, out: &mut dyn Effects) -> Returned {
+        let is_last = |route: &mut Route| {
+            route.in_flight -= 1;
+            route.in_flight == 0
+        };
+        let route = self.routes.remove_if(spread(hash), is_last);
+        let Some((to, held)) = route.and_then(|it| Some((it.to, it.held?))) else {
+            return Vec::new();
+        };
+        if to == *cx.layout.me() {
+            let take = |token| {
+                let outbound = self.by_token.remove(token)?.outbound;
+                if let Some(of_driver) = outbound.pending.token() {
+                    self.forwarded_as.remove(of_driver);
+                }
+                Some((token, outbound))
+            };
+            return held.into_iter().filter_map(take).collect();
+        }
+        for token in &held {
+            if let Some(forwarded) = self.by_token.get_mut(*token) {
+                forwarded.to = to.clone();
+                forwarded.send(*token, cx.tick, &self.unlinked, out);
+            }
+        }
+        if !held.is_empty() {
+            self.routes.insert(spread(hash), Route::new(to, held.len()));
+        }
+        Vec::new()
+    }
+}
+
+impl Route {
+    fn new(to: NodeId, in_flight: usize) -> Self {
+        Self {
+            to,
+            in_flight,
+            held: None,
+        }
+    }
 }
 
 impl Forwarded {
+    fn is_at(&self, node: &NodeId) -> bool {
+        self.sent_at.is_some() && self.to == *node
+    }
+
     fn send(&mut self, token: u64, tick: u64, unlinked: &BTreeSet<NodeId>, out: &mut dyn Effects) {
-        self.sent_at = tick;
+        self.sent_at = Some(tick);
         self.has_left |= !unlinked.contains(&self.to);
         let msg = Msg::Forward {
             key: self.outbound.key.clone(),

@@ -55,6 +55,8 @@ pub(super) struct Inquiries {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Inquiry {
     claims: Claims,
+    /// The members that ask where the key is, each with the token of its latest question. They repeat the others.
+    askers: BTreeMap<NodeId, u64>,
     /// The members that have reported. The slot has the newest state that they reported.
     heard: BTreeSet<NodeId>,
 }
@@ -77,12 +79,30 @@ impl Inquiries {
         claim: Option<(NodeId, u64)>,
         out: &mut dyn Effects,
     ) {
-        if self.by_key.len() >= INQUIRIES_MAX && !self.by_key.contains_key(key) {
-            return;
+        if let Some(inquiry) = self.open(key) {
+            inquiry.claims.extend(claim);
+            inquiry.ask(layout, key, out);
         }
-        let inquiry = self.by_key.entry(key.clone()).or_default();
-        inquiry.claims.extend(claim);
-        inquiry.ask(layout, key, out);
+    }
+
+    /// As [`ask`](Self::ask), for a member that asks under this token where `key` is.
+    pub(super) fn ask_for_question(
+        &mut self,
+        layout: &Layout,
+        key: &Key,
+        (asker, token): (&NodeId, u64),
+        out: &mut dyn Effects,
+    ) {
+        if let Some(inquiry) = self.open(key) {
+            inquiry.askers.insert(asker.clone(), token);
+            inquiry.ask(layout, key, out);
+        }
+    }
+
+    /// Takes out the questions that wait for the reports about `key`.
+    pub(super) fn take_askers(&mut self, key: &Key) -> BTreeMap<NodeId, u64> {
+        let inquiry = self.by_key.get_mut(key);
+        inquiry.map_or_else(BTreeMap::new, |it| std::mem::take(&mut it.askers))
     }
 
     /// Repeats all questions: a peer was connected that may have missed them, and the next claim may come late.
@@ -145,6 +165,12 @@ impl Inquiries {
 
     pub(super) fn is_within_limit(&self) -> bool {
         self.by_key.len() <= INQUIRIES_MAX
+    }
+
+    /// The inquiry about `key`. None if there is no room for one more.
+    fn open(&mut self, key: &Key) -> Option<&mut Inquiry> {
+        let has_room = self.by_key.len() < INQUIRIES_MAX || self.by_key.contains_key(key);
+        has_room.then(|| self.by_key.entry(key.clone()).or_default())
     }
 }
 

@@ -1,9 +1,12 @@
 //! A client may ask where a server and its copies are. The home of the key answers, if it has authority and a lease. The node of the
 //! client asks again until it has an answer.
 //!
+//! A new home gets its authority from the barrier, which a degraded cluster does not complete. There the home begins an inquiry. It may
+//! have no memory for a record that names the owner, so the node of the client asks all members, and the owner answers for itself.
+//!
 //! Rule: **Locate** (directory).
 //!
-//! [`Questions`] owns the open questions of this node's clients. [`Locator`] counts them in the books, and reads slots and inquiries.
+//! [`Questions`] owns the open questions of this node's clients. [`Locator`] counts them in the books, reads slots, and begins inquiries.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +38,7 @@ pub(super) struct Locator<'a> {
     pub(super) questions: &'a mut Questions,
     pub(super) books: &'a mut Books,
     pub(super) slots: &'a mut Slots,
-    pub(super) inquiries: &'a Inquiries,
+    pub(super) inquiries: &'a mut Inquiries,
 }
 
 impl Locator<'_> {
@@ -58,19 +61,40 @@ impl Locator<'_> {
         }
     }
 
-    /// Answers the question of a peer, if this node may.
+    /// Answers the question of a member, which may be this node, if this node may.
     pub(super) fn tell(
-        &self,
+        &mut self,
         leased: bool,
         to: &NodeId,
         token: u64,
         key: Swept<'_>,
         out: &mut dyn Effects,
     ) {
-        if self.is_unavailable(key) {
-            out.send(to, Msg::Unavailable { key: key.to_key() });
+        let (cx, slot) = (self.cx, self.slots.get(key));
+        let is_here = to == cx.layout.me();
+        let is_owner = self.is_degraded() && self.slots.is_owned(key);
+        if !is_owner && !has_authority(cx, self.inquiries, &key, slot) {
+            if self.is_degraded() && cx.layout.is_home(&key) {
+                self.inquiries
+                    .ask_for_question(&cx.layout, &key, (to, token), out);
+            }
+        } else if self.slots.is_unavailable(cx, &key) {
+            match is_here {
+                true => self.turn_away(&key, out),
+                false => out.send(to, Msg::Unavailable { key: key.to_key() }),
+            }
         } else if let Some(found) = self.look_up(leased, key) {
-            out.send(to, Msg::Located { token, found });
+            match is_here {
+                true => self.found(token, found, out),
+                false => out.send(to, Msg::Located { token, found }),
+            }
+        }
+    }
+
+    /// Answers the questions that have waited for the inquiry about `key`.
+    pub(super) fn tell_askers(&mut self, leased: bool, key: Swept<'_>, out: &mut dyn Effects) {
+        for (to, token) in self.inquiries.take_askers(&key) {
+            self.tell(leased, &to, token, key, out);
         }
     }
 
@@ -110,30 +134,26 @@ impl Locator<'_> {
         let Some(question) = self.questions.by_token.get(&token) else {
             return;
         };
-        let key = question.key().clone();
-        match self.cx.layout.placement().home(&key) {
-            Some(home) if home != self.cx.layout.me() => out.send(home, Msg::Locate { key, token }),
-            Some(_) | None => {
-                let key = self.slots.touch(self.cx, &key, out);
-                if self.is_unavailable(key) {
-                    self.turn_away(&key, out);
-                } else if let Some(found) = self.look_up(leased, key) {
-                    self.found(token, found, out);
-                }
-            }
+        let (key, layout) = (question.key().clone(), &self.cx.layout);
+        let (home, is_degraded) = (layout.placement().home(&key), self.is_degraded());
+        for to in layout.peers().filter(|it| is_degraded || home == Some(it)) {
+            let key = key.clone();
+            out.send(to, Msg::Locate { key, token });
         }
+        let key = self.slots.touch(self.cx, &key, out);
+        self.tell(leased, layout.me(), token, key, out);
     }
 
-    fn is_unavailable(&self, key: Swept<'_>) -> bool {
-        self.slots.is_unavailable(self.cx, &key)
-            && has_authority(self.cx, self.inquiries, &key, self.slots.get(key))
+    /// Whether the barrier may wait for memory.
+    fn is_degraded(&self) -> bool {
+        !self.cx.room.refusing.is_empty() && !self.cx.barrier.is_complete()
     }
 
-    /// What the home knows of `key`: `Some(None)` if there is no such server, none if this node may not answer. Without a lease
-    /// it may no longer be the home.
+    /// What this node knows of `key`: `Some(None)` if there is no such server, none if this node may not answer. Without a lease
+    /// it may no longer be the home or the owner.
     fn look_up(&self, leased: bool, key: Swept<'_>) -> Option<Option<Located>> {
         let (layout, slot) = (&self.cx.layout, self.slots.get(key));
-        if !leased || !has_authority(self.cx, self.inquiries, &key, slot) || !layout.serves() {
+        if !leased || !layout.serves() {
             return None;
         }
         let found = slot.filter(|slot| slot.role() != Role::Blank);

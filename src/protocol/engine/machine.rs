@@ -223,7 +223,7 @@ impl Engine {
             questions: &mut self.questions,
             books: &mut self.books,
             slots: &mut self.slots,
-            inquiries: &self.inquiries,
+            inquiries: &mut self.inquiries,
         }
     }
 

@@ -198,13 +198,15 @@ impl Router<'_> {
     }
 
     /// Passes the report of a member to the inquiry. If the inquiry has a result, the claims of peers go first, then our requests.
+    /// Returns whether the reports give this home authority. The caller then ends the inquiry.
+    #[must_use]
     pub(super) fn reported(
         &mut self,
         from: &NodeId,
         key: Swept<'_>,
         report: Report,
         out: &mut dyn Effects,
-    ) {
+    ) -> bool {
         let mut keeper = Keeper {
             cx: self.cx,
             slots: self.slots,
@@ -214,10 +216,11 @@ impl Router<'_> {
             Some(Finding::Authority(claims)) => {
                 self.directory().answer(key, claims, out);
                 self.claim(key, out);
-                self.inquiries.end(&key);
+                return true;
             }
             None => {}
         }
+        false
     }
 
     /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.

@@ -33,7 +33,7 @@ use std::collections::VecDeque;
 use super::books::{Origin, Pending};
 use super::context::Context;
 use super::effect::Effects;
-use super::forwards::{Forwarded, Forwards, Outbound};
+use super::forwards::{Forwarded, Forwards, Outbound, Returned};
 use super::layout::Layout;
 use super::messages::{Answer, Request};
 use super::routing::Router;
@@ -211,17 +211,20 @@ impl Trials<'_> {
         self.try_next(out);
     }
 
-    /// Takes back a request that we forwarded under this token, since the answer names this node as the owner.
-    pub(super) fn take_back(&mut self, token: u64, request: Outbound, out: &mut dyn Effects) {
-        let key = self.router.slots.touch(self.router.cx, &request.key, out);
-        // A member that is short of memory gives way to the first host, and would name this node for ever.
-        let gives_way = !self.router.cx.room.short.is_empty();
-        if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
-            self.router.retry(&key, request.pending, None, out);
-            return self.end_trial(token, out);
+    /// Takes back forwarded requests, since this node was named as their owner.
+    pub(super) fn take_back(&mut self, returned: Returned, out: &mut dyn Effects) {
+        for (token, request) in returned {
+            let key = self.router.slots.touch(self.router.cx, &request.key, out);
+            // A member that is short of memory gives way to the first host, and would name this node for ever.
+            let gives_way = !self.router.cx.room.short.is_empty();
+            if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
+                self.router.retry(&key, request.pending, None, out);
+                self.end_trial(token, out);
+            } else {
+                // The server has just gone to rest here, and its home does not know yet. The suspect leaves again after its trial.
+                self.suspects.waiting.push_back(request);
+            }
         }
-        // The server has just gone to rest here, and its home does not know yet. The suspect leaves again after its trial.
-        self.suspects.waiting.push_back(request);
     }
 
     /// Notes that all parts of this node have completed the barrier of `epoch`, and begins to send the suspects.

@@ -3,7 +3,7 @@
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
-use crate::protocol::types::RequestId;
+use crate::protocol::types::{Epoch, RequestId};
 
 #[test]
 fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
@@ -191,4 +191,65 @@ fn what_is_forwarded_goes_there_again_under_a_new_view() {
     assert_eq!(claims(&effects), 0);
     let again = |msg: &&Msg| matches!(msg, Msg::Forward { request, .. } if request.again);
     assert!(sent_to("b@h", &effects).iter().any(again));
+}
+
+/// The tokens of the requests that these effects forward to that node.
+fn forwarded_to(node: &str, effects: &[Effect]) -> Vec<u64> {
+    let token = |msg: &Msg| match msg {
+        Msg::Forward { token, .. } => Some(*token),
+        _ => None,
+    };
+    sent_to(node, effects)
+        .into_iter()
+        .filter_map(token)
+        .collect()
+}
+
+/// The node c with two requests in flight to a, which has named `owner` for the first one.
+fn redirected(owner: &str) -> Fixture {
+    let mut part = Fixture::of("c@h");
+    for token in [11, 12] {
+        part.ask_with(Some("a@h"), token, request(token.into()));
+    }
+    assert_eq!(part.hear("a@h", elsewhere(1, owner)), []);
+    assert_eq!(part.ask_with(Some("b@h"), 13, request(13)), []);
+    part
+}
+
+fn elsewhere(token: u64, owner: &str) -> Msg {
+    let answer = Answer::Elsewhere(id(owner));
+    Msg::Reply { token, answer }
+}
+
+#[test]
+fn requests_go_to_a_new_owner_in_their_order_when_none_is_in_flight() {
+    let key = Fixture::of("c@h").key;
+    let effects = redirected("b@h").hear("a@h", elsewhere(2, "b@h"));
+    assert_eq!(forwarded_to("b@h", &effects), [1, 2, 3]);
+
+    let (token, answer) = (2, Answer::Reply(data("x")));
+    let effects = redirected("b@h").hear("a@h", Msg::Reply { token, answer });
+    assert_eq!(forwarded_to("b@h", &effects), [1, 3]);
+
+    let mut part = redirected("b@h");
+    let mut cancel = |token| {
+        let key = key.clone();
+        forwarded_to("b@h", &part.step(Input::Cancel { key, token }))
+    };
+    assert_eq!((cancel(11), cancel(12)), (vec![], vec![3]));
+}
+
+#[test]
+fn held_requests_run_here_if_this_node_is_the_new_owner() {
+    let mut part = redirected("c@h");
+    let effects = part.hear("a@h", elsewhere(2, "c@h"));
+    assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+    let grant = Msg::Grant {
+        key: part.key.clone(),
+        gen_: Epoch(1),
+        ver: 1,
+        data: data("1"),
+        rests: 0,
+    };
+    assert_eq!(runs(&part.hear("a@h", grant)), 3);
 }

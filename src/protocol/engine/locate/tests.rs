@@ -1,7 +1,7 @@
 //! Tests the questions about where a server is.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg};
+use crate::protocol::engine::{Answer, Effect, Input, Msg, Report, Room};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -142,4 +142,54 @@ fn a_question_that_was_given_up_is_not_answered() {
     });
     part.step(Input::Cancel { key, token });
     assert_eq!(part.hear("a@h", Msg::Located { token, found: None }), []);
+}
+
+/// Takes a out of the view, and lets b and c refuse copies. The new home is b.
+fn degrade(part: &mut Fixture) {
+    part.step(Input::Install(view(2, &["b@h", "c@h"])));
+    part.step(Input::Room(Box::new(Room {
+        refusing: vec![id("b@h"), id("c@h")],
+        ..Room::default()
+    })));
+}
+
+#[test]
+fn the_new_home_of_a_degraded_cluster_inquires_before_it_answers() {
+    let mut home = Fixture::of("b@h");
+    degrade(&mut home);
+    let (token, key) = (9, home.key.clone());
+    let effects = home.hear("c@h", Msg::Locate { key, token });
+    assert!(matches!(
+        sent_to("c@h", &effects)[..],
+        [Msg::Inquire { .. }]
+    ));
+    let (key, report) = (home.key.clone(), Report::Nothing);
+    let effects = home.hear("c@h", Msg::Report { key, report });
+    let nowhere = Msg::Located { token, found: None };
+    assert_eq!(sent_to("c@h", &effects), [&nowhere]);
+}
+
+#[test]
+fn the_owner_in_a_degraded_cluster_answers_for_itself() {
+    let mut owner = Fixture::of("c@h");
+    let grant = Msg::Grant {
+        key: owner.key.clone(),
+        gen_: Epoch(1),
+        ver: 1,
+        data: data("1"),
+        rests: 0,
+    };
+    owner.hear("a@h", grant);
+    degrade(&mut owner);
+    let (token, key) = (9, owner.key.clone());
+    let effects = owner.hear("b@h", Msg::Locate { key, token });
+    let [
+        Msg::Located {
+            found: Some(found), ..
+        },
+    ] = sent_to("b@h", &effects)[..]
+    else {
+        panic!("{effects:?}")
+    };
+    assert_eq!(found.owner, Some(id("c@h")));
 }

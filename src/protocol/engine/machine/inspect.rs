@@ -104,6 +104,12 @@ impl Engine {
         }
     }
 
+    /// Whether the forwarded requests of each key are in flight to one node, suspects aside.
+    #[doc(hidden)]
+    pub fn forwards_in_order(&self) -> bool {
+        self.forwards.is_ordered()
+    }
+
     /// Wipes what no later step depends on, as long as `key` is the only key: two parts that are equal
     /// afterwards behave alike.
     #[doc(hidden)]

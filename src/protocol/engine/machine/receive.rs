@@ -205,7 +205,10 @@ impl Engine {
             }
             Msg::Report { key, report } => {
                 let key = self.touch(&key, out);
-                self.router().reported(from, key, report, out);
+                if self.router().reported(from, key, report, out) {
+                    self.locator().tell_askers(leased, key, out);
+                    self.inquiries.end(&key);
+                }
             }
             // It is for one view, and this is another one: the owner sends the copy again.
             Msg::Patch(patch) => {
@@ -246,15 +249,16 @@ impl Engine {
 
     /// Takes the answer to a request that we forwarded, and passes it on to the client.
     fn reply(&mut self, from: &NodeId, token: u64, answer: Answer, out: &mut dyn Effects) {
-        let forwards = &mut self.forwards;
-        let Some(forwarded) = forwards.take_answered(&self.cx, from, token, &answer, out) else {
-            return;
-        };
-        if let Answer::Elsewhere(_) = answer {
-            // The answer names this node.
-            return self.trials().take_back(token, forwarded.outbound, out);
+        let (cx, forwards) = (&self.cx, &mut self.forwards);
+        if let Answer::Elsewhere(owner) = answer {
+            let returned = forwards.redirect(cx, from, token, owner, out);
+            return self.trials().take_back(returned, out);
         }
-        self.books.finish(forwarded.outbound.pending, answer, out);
-        self.trials().end_trial(token, out);
+        if let Some((pending, returned)) = forwards.take_answered(cx, from, token, out) {
+            self.books.finish(pending, answer, out);
+            let mut trials = self.trials();
+            trials.take_back(returned, out);
+            trials.end_trial(token, out);
+        }
     }
 }

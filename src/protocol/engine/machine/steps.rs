@@ -42,7 +42,7 @@ impl Engine {
             }
             Input::Cancel { key, token } => {
                 let key = self.touch(&key, out);
-                self.cancel(key, token);
+                self.cancel(key, token, out);
             }
             Input::Exited { key, gen_, again } => {
                 let key = self.touch(&key, out);
@@ -261,17 +261,17 @@ impl Engine {
     }
 
     /// Drops the request or the question of a client that gave up, unless a server of this node has it.
-    fn cancel(&mut self, key: Swept<'_>, token: u64) {
+    fn cancel(&mut self, key: Swept<'_>, token: u64, out: &mut dyn Effects) {
         self.locator().close(token);
-        let pending = self
-            .forwards
-            .withdraw(token)
+        let (forwarded, returned) = self.forwards.withdraw(&self.cx, token, out).unzip();
+        let pending = forwarded
             .or_else(|| self.suspects.withdraw(token))
             .or_else(|| self.wanted.withdraw(&key, token))
             .or_else(|| server::withdraw(&mut self.slots.owned(key)?, token));
         if let Some(pending) = pending {
             self.books.discard(pending);
         }
+        self.trials().take_back(returned.unwrap_or_default(), out);
     }
 
     /// Rejects all requests that have not started, since this node does not serve. Those of peers are dropped without an

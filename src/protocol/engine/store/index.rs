@@ -25,6 +25,18 @@ impl<V> Index<V> {
         found.map(|entry| &self.values[entry.1])
     }
 
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut V> {
+        let found = self.places.find(mix(number), |entry| entry.0 == number);
+        found.map(|entry| &mut self.values[entry.1])
+    }
+
+    pub(crate) fn get_or_insert(&mut self, number: u64, value: impl FnOnce() -> V) -> &mut V {
+        let is_it = |entry: &(u64, usize)| entry.0 == number;
+        let entry = self.places.entry(mix(number), is_it, |entry| mix(entry.0));
+        let entry = entry.or_insert_with(|| (number, self.values.insert(value())));
+        &mut self.values[entry.get().1]
+    }
+
     /// Stores a value, and replaces the one that was there.
     pub(crate) fn insert(&mut self, number: u64, value: V) {
         let is_it = |entry: &(u64, usize)| entry.0 == number;
@@ -44,12 +56,12 @@ impl<V> Index<V> {
     pub(crate) fn remove_if(
         &mut self,
         number: u64,
-        is_meant: impl FnOnce(&V) -> bool,
+        is_meant: impl FnOnce(&mut V) -> bool,
     ) -> Option<V> {
         let is_it = |entry: &(u64, usize)| entry.0 == number;
         let entry = self.places.find_entry(mix(number), is_it).ok()?;
         let place = entry.get().1;
-        is_meant(&self.values[place]).then(|| {
+        is_meant(&mut self.values[place]).then(|| {
             entry.remove();
             self.values.remove(place)
         })
