@@ -150,7 +150,7 @@ impl fmt::Display for Failure {
             Self::NoLoss => "there is no possible loss that waits to be accepted",
             Self::NotMember => "this node is not in a cluster",
             Self::NotHandedOver => {
-                "left without handing over, too few members answered: the others have all that was acknowledged, unless they are lost too"
+                "left without handing over, too few members answered or had the memory: the others have all that was acknowledged, unless they are lost too"
             }
             Self::Overtaken => "the view changed meanwhile; look at 'view' and try again",
         };

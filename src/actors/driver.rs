@@ -338,10 +338,7 @@ impl Driver {
         self.round.outcomes += ran.weight();
         let (key, gen_) = server.name();
         if !server.has_ended() {
-            if let Ran::Done {
-                data: Some(data), ..
-            } = &ran
-            {
+            if let Some(data) = ran.data() {
                 self.servers.resize(server, data.len());
                 self.sizes.note(key.kind(), data);
             }

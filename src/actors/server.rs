@@ -275,6 +275,7 @@ impl<G: GenServer> AwakeServer<G> {
         if instance.is_frugal() {
             discard(live.state.take());
         }
+        let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&live.backup));
         let written = done.and_then(|done| {
             let data = live
                 .backup
@@ -282,10 +283,14 @@ impl<G: GenServer> AwakeServer<G> {
             let data = data.map_err(|reason| state_failed(name, &reason))?;
             Ok((done.reply, data, done.casts))
         });
-        let (reply, data, mut casts) = written.unwrap_or_else(|failure| {
-            let (reply, data) = live.failed(request, &failure, now_ms);
-            (reply, data, Vec::new())
-        });
+        let (reply, data, mut casts) = match written {
+            Ok((reply, data, casts)) if is_read => return (Ran::Read { reply, data }, casts),
+            Ok(written) => written,
+            Err(failure) => {
+                let (reply, data) = live.failed(request, &failure, now_ms);
+                (reply, data, Vec::new())
+            }
+        };
         if data.is_some()
             && let Some(request) = live.backup.next_ring(request)
         {

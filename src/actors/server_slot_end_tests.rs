@@ -198,7 +198,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             let served = server.serve(&instance, &bench.part.this_node, &request);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
-                Ran::Read(_) | Ran::Unknown => unreachable!("it is no retry"),
+                Ran::Read { .. } | Ran::Unknown => unreachable!("it is no retry"),
             }
         };
         assert_eq!(fire(4).await, None);

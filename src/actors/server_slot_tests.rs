@@ -338,11 +338,10 @@ fn said(item: &ToPart) -> String {
 
 fn outcome(ran: &Ran) -> String {
     match ran {
-        Ran::Done { reply, .. } => match call::read_outcome(reply) {
+        Ran::Done { reply, .. } | Ran::Read { reply, .. } => match call::read_outcome(reply) {
             Ok(sum) => encoding::read::<i64>(sum).unwrap().to_string(),
             Err(_) => "failed".to_owned(),
         },
-        Ran::Read(_) => "read".to_owned(),
         Ran::Unknown => "unknown".to_owned(),
     }
 }

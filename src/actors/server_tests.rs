@@ -170,7 +170,7 @@ async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_se
 fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
     let error = |retry| match of_retry(retry) {
         Ran::Done { reply, .. } => call::read_outcome(&reply).err(),
-        Ran::Read(_) | Ran::Unknown => None,
+        Ran::Read { .. } | Ran::Unknown => None,
     };
     assert!(matches!(
         error(Retry::CarriedOut),

@@ -147,6 +147,17 @@ impl Shared {
         &self.parts[0].this_node.memory
     }
 
+    /// The sorted names of the members that have no memory for further copies.
+    pub(crate) fn refusing_members(&self) -> Vec<String> {
+        let ledger = self.memory().ledger();
+        let peers = ledger.peers().map(|(id, usage)| (&id.name, usage));
+        let all = peers.chain([(&self.name, ledger.own())]);
+        let refusing = all.filter(|(_, usage)| usage.refuses_copies);
+        let mut names = Vec::from_iter(refusing.map(|(name, _)| name.to_string()));
+        names.sort_unstable();
+        names
+    }
+
     /// The largest state of each actor type that this node hosts, sorted by type.
     pub(crate) fn largest_states(&self) -> Vec<LargestState> {
         let of_kind = |(kind, hosted): (&Kind, &Arc<dyn ServerType>)| {

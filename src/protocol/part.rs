@@ -313,7 +313,7 @@ impl Part {
         ran: Ran,
         direct: Option<(u64, Request)>,
     ) {
-        let is_change = matches!(ran, Ran::Done { data: Some(_), .. });
+        let is_change = ran.data().is_some();
         let is_direct_read = direct.is_some() && matches!(ran, Ran::Done { data: None, .. });
         self.stateless.note(&key, &ran, &self.engine);
         let (engine, out) = (&mut self.engine, &mut self.out);

@@ -191,7 +191,7 @@ fn check<G: GenServer>(
         };
         match finish(&mut server, &instance, &node, &request).ran {
             Ran::Done { reply, data } => (data.unwrap_or_else(|| state.clone()), essence(&reply)),
-            Ran::Read(_) | Ran::Unknown => unreachable!("it is no retry, and has no id"),
+            Ran::Read { .. } | Ran::Unknown => unreachable!("it is no retry, and has no id"),
         }
     };
     linear::check(history, &mut apply).map_err(|explained| {

@@ -27,6 +27,11 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
         survivors.iter().all(says_why)
     })
     .await;
+    for number in &stored {
+        let (node, name) = (&survivors[number % 2], number.to_string());
+        assert!(node.whereis::<Text>(&name).await?.is_some(), "{name}");
+    }
+    assert_eq!(survivors[0].whereis::<Text>("none").await?, None);
     read_all(&survivors, &stored).await?;
 
     // A write that does not grow goes on if its actor has a backup, and is not done otherwise.

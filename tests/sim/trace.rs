@@ -60,7 +60,7 @@ fn came(ran: &Ran) -> String {
             let backed_up = if data.is_some() { "" } else { ", no change" };
             format!("says {}{backed_up}", told(reply))
         }
-        Ran::Read(reply) => format!("says {}, no change", told(reply)),
+        Ran::Read { reply, .. } => format!("says {}, no change", told(reply)),
         Ran::Unknown => "cannot tell".to_owned(),
     }
 }

@@ -65,17 +65,11 @@ impl Admission<'_> {
     #[cold]
     pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoRoom) -> Ran {
         let (memory, now_ms) = (&self.this_node.memory, || self.this_node.calls.now_ms());
-        let is_read = |done: &Done| {
-            let has_effects =
-                !done.timers.is_empty() || !done.casts.is_empty() || backup.is_timer_firing();
-            // A late copy of a refused call must not be carried out.
-            matches!(done.change, Change::None) && !has_effects && !call::is_refusal(&done.reply)
-        };
-        if let Some(Done { reply, .. }) = done.filter(is_read) {
+        if let Some(Done { reply, .. }) = done.filter(|it| it.is_read(backup)) {
             if reply.len() <= SMALL_REPLY && !memory.is_exhausted() {
                 backup.remember_read(self.request, &reply, now_ms);
             }
-            return Ran::Read(reply);
+            return Ran::Read { reply, data: None };
         }
         let failure = match why {
             NoRoom::NoCredit => Passing::Overloaded,
@@ -87,6 +81,6 @@ impl Admission<'_> {
         let reply = call::failed(&CallFailure::Passing(failure));
         let version = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
         debug_assert!(version.is_none(), "a refusal makes no version");
-        Ran::Read(reply)
+        Ran::Read { reply, data: None }
     }
 }

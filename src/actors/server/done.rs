@@ -1,7 +1,8 @@
 //! The result of a request at its actor, before any of it is committed.
 
+use crate::call;
 use crate::protocol::blob::Blob;
-use crate::protocol::part::{Cast, Change, TimerChange};
+use crate::protocol::part::{Backup, Cast, Change, TimerChange};
 
 /// A request that was handled.
 pub(super) struct Done {
@@ -20,5 +21,14 @@ impl Done {
             timers: Vec::new(),
             casts: Vec::new(),
         }
+    }
+
+    /// Whether the request may be handled again without harm. A refused one may not: its late copy could be carried out.
+    pub(super) fn is_read(&self, backup: &Backup) -> bool {
+        matches!(self.change, Change::None)
+            && self.timers.is_empty()
+            && self.casts.is_empty()
+            && !backup.is_timer_firing()
+            && !call::is_refusal(&self.reply)
     }
 }

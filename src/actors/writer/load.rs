@@ -160,7 +160,7 @@ impl<'a> Footprint<'a> {
             Mib(needed / PASSIVATE * 100),
         );
         Some(format!(
-            "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too",
+            "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too, and give the other nodes as much",
             Mib(budget)
         ))
     }

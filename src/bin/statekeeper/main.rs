@@ -446,7 +446,9 @@ async fn end(
             "not handed over within {patience:?}; the node ends all the same"
         ))),
     };
-    if ended.asked || left.is_err() {
+    // The reason of a failure says more, and follows.
+    let has_failed = matches!(node.departed().now_or_never(), Some(Stopped::Failed(_)));
+    if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.
         let _ = shell::tell(&left.clone().map(|line| vec![line]));
     }

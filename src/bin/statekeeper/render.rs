@@ -38,7 +38,7 @@ pub(crate) fn call_error(failure: &CallError) -> String {
             crash.kind, crash.key, crash.node, crash.reason
         )),
         CallError::Full => error(
-            &"no room for a new player or a larger state: delete some with 'delete_player', start more nodes, or start all with a larger --memory-max or --players-max; 'alarms' tells which limit is near",
+            &"no room for a new player, a larger state or a missing backup: delete some with 'delete_player', start lost or further nodes, or start all with a larger --memory-max or --players-max; 'alarms' tells which limit is near",
         ),
         CallError::Alone
         | CallError::Suspended(_)

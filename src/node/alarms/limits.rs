@@ -44,16 +44,10 @@ pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
     })
 }
 
-/// The members that have no memory for the missing copies, if there are any.
 pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
-    let ledger = shared.memory().ledger();
-    let peers = ledger.peers().map(|(id, usage)| (&id.name, usage));
-    let all = peers.chain([(&shared.name, ledger.own())]);
-    let refusing = all.filter(|(_, usage)| usage.refuses_copies);
-    let mut names: Vec<&str> = refusing.map(|(name, _)| name.as_str()).collect();
-    names.sort_unstable();
+    let names = shared.refusing_members().join(", ");
     (!names.is_empty()).then(|| {
-        format!("there is no memory for all copies on {}: actors without a backup can only be read or deleted, and one more lost node would lose them; stop no node, and add one", names.join(", "))
+        format!("there is no memory for all copies on {names}: actors without a backup can only be read or deleted, and one more lost node would lose them; stop no node, and start the lost one again or add another")
     })
 }
 

@@ -40,6 +40,7 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
         .map(NodeName::as_str)
         .collect();
     let others = others.join(", ");
+    let refusing = shared.refusing_members().join(", ");
     let waits_for_folders = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
     match why {
         // The reason is in the log.
@@ -55,6 +56,10 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
         }
         Stopped::Left(Ok(())) => {
             info!(target: TARGET, %node, "this node has left, and has handed everything over to {others}");
+        }
+        Stopped::Left(Err(_)) if !refusing.is_empty() && info.waiting_for.is_empty() => {
+            warn!(target: TARGET, %node,
+                "this node has left without handing over: there is no memory for all copies on {refusing}; what was acknowledged is on other nodes, but some of it without a backup; start this node again, and stop no other one");
         }
         Stopped::Left(Err(_)) => {
             let silent: Vec<&str> = info.waiting_for.iter().map(NodeName::as_str).collect();

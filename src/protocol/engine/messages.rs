@@ -409,8 +409,13 @@ pub enum Ran {
         /// The state to back up.
         data: Option<Blob>,
     },
-    /// Handled for the first time, and nothing changed. There is no memory to back up the id of the request.
-    Read(Blob),
+    /// Handled for the first time, and nothing but the dedup window has changed.
+    Read {
+        /// What the client gets.
+        reply: Blob,
+        /// The state with the id of the request. None if there is no memory to back that up.
+        data: Option<Blob>,
+    },
     /// Not handled: an earlier try may have been carried out, and the server has forgotten whether it was.
     Unknown,
 }
@@ -682,11 +687,20 @@ impl Msg {
 }
 
 impl Ran {
+    /// The new version of the state, if there is one.
+    pub fn data(&self) -> Option<&Blob> {
+        match self {
+            Self::Done { data, .. } | Self::Read { data, .. } => data.as_ref(),
+            Self::Unknown => None,
+        }
+    }
+
     /// How many bytes this counts while it waits.
     pub fn weight(&self) -> usize {
         let bytes = match self {
-            Self::Done { reply, data } => reply.len() + data.as_ref().map_or(0, |d| d.len()),
-            Self::Read(reply) => reply.len(),
+            Self::Done { reply, data } | Self::Read { reply, data } => {
+                reply.len() + data.as_ref().map_or(0, |d| d.len())
+            }
             Self::Unknown => 0,
         };
         REQUEST_BYTES + bytes

@@ -89,7 +89,7 @@ impl Owner<'_> {
     fn record(&mut self, leased: bool, pending: Pending, ran: Ran, out: &mut dyn Effects) {
         let (reply, data, is_first_read) = match ran {
             Ran::Done { reply, data } => (reply, data, false),
-            Ran::Read(reply) => (reply, None, true),
+            Ran::Read { reply, data } => (reply, data, true),
             Ran::Unknown => return self.books.finish(pending, Answer::Unknown, out),
         };
         let (changed, planted) = (data.is_some(), self.cx.planted);
@@ -110,7 +110,7 @@ impl Owner<'_> {
             self.own.replicate(self.cx.tick, out);
         }
         let needs_new_ack = changed && self.cx.layout.backups() > 0;
-        if !needs_new_ack || planted.has(Defect::ReplyBeforeAck) {
+        if !needs_new_ack || is_read || planted.has(Defect::ReplyBeforeAck) {
             self.send_replies(leased, out);
         }
         self.shed(out);

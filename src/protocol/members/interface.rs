@@ -196,7 +196,7 @@ pub enum Failure {
     NoLoss,
     /// This node is alone already, or is leaving.
     NotMember,
-    /// The node stopped, but too few members answered to hand over first.
+    /// The node stopped, but too few members answered, or had the memory, to hand over first.
     NotHandedOver,
     /// The agreement was overtaken by another view.
     Overtaken,

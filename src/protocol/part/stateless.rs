@@ -26,15 +26,11 @@ pub(super) struct Stateless {
 impl Stateless {
     /// Notes the server if it has no state after this outcome.
     pub(super) fn note(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
-        match ran {
-            Ran::Done {
-                data: Some(data), ..
-            } if is_blank(data) => {
-                self.keys.insert(key.clone());
-            }
+        match ran.data() {
+            Some(data) if is_blank(data) => drop(self.keys.insert(key.clone())),
             // Its first call may have failed.
-            Ran::Done { data: None, .. } | Ran::Read(_) => self.look_at(key, engine),
-            Ran::Done { .. } | Ran::Unknown => {}
+            None if *ran != Ran::Unknown => self.look_at(key, engine),
+            Some(_) | None => {}
         }
     }
 

@@ -66,6 +66,21 @@ fn the_barrier_waits_for_the_version_that_a_degraded_read_has_seen() {
 }
 
 #[test]
+fn a_read_does_not_wait_for_the_version_that_has_its_id() {
+    let mut part = degraded(&[view(2, &["a@h", "c@h"])]);
+    part.ask(2, request(2));
+    let ran = Ran::Read {
+        reply: data("two"),
+        data: Some(data("1")),
+    };
+    let (key, gen_) = (part.key.clone(), Epoch(1));
+    let effects = part.step(Input::Ran { key, gen_, ran });
+    assert_eq!(answers(&effects), [reply(2, "two")]);
+    part.acked("c@h", 1);
+    assert!(!part.engine.done_sent());
+}
+
+#[test]
 fn the_retry_of_a_write_waits_for_the_keeper_and_that_of_a_read_does_not() {
     let mut part = Fixture::of("a@h");
     part.ask(1, request(1));
