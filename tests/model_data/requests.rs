@@ -194,7 +194,7 @@ fn a_hint_may_be_wrong() {
                 live_every: 1,
                 ..THREE
             },
-            69_206,
+            63_852,
         ),
         (
             Cfg {
@@ -202,7 +202,7 @@ fn a_hint_may_be_wrong() {
                 crashes: 0,
                 ..THREE
             },
-            51_024,
+            47_253,
         ),
         (
             Cfg {
