@@ -338,6 +338,7 @@ fn said(item: &ToPart) -> String {
 
 fn outcome(ran: &Ran) -> String {
     match ran {
+        Ran::Read { data: None, .. } => "read".to_owned(),
         Ran::Done { reply, .. } | Ran::Read { reply, .. } => match call::read_outcome(reply) {
             Ok(sum) => encoding::read::<i64>(sum).unwrap().to_string(),
             Err(_) => "failed".to_owned(),

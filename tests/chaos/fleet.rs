@@ -2,6 +2,8 @@
 //! ever, and what a cluster does not do in time is a finding, not a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -107,6 +109,15 @@ impl Fleet {
     /// What was done, and when.
     pub(crate) fn events(&self) -> Vec<(Duration, String)> {
         lock(&self.events).clone()
+    }
+
+    /// The name and the text of the log of each node that has run.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = (OsString, String)> {
+        let logs = fs::read_dir(self.sandbox.path("log")).into_iter().flatten();
+        logs.flatten().map(|log| {
+            let text = fs::read_to_string(log.path()).unwrap_or_default();
+            (log.file_name(), text)
+        })
     }
 
     /// Those that run, frozen ones too.

@@ -192,12 +192,8 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
 
 /// How often the nodes have logged a possible loss. A look at `view` could miss it, since it ends when the nodes return with their disks.
 fn reported_losses(fleet: &Fleet) -> usize {
-    let logs = fs::read_dir(fleet.sandbox.path("log")).expect("the logs");
-    let texts = logs
-        .flatten()
-        .flat_map(|log| fs::read_to_string(log.path()));
-    let count = |text: String| text.matches("possible loss").count();
-    texts.map(count).sum()
+    let count = |(_, text): (_, String)| text.matches("possible loss").count();
+    fleet.logs().map(count).sum()
 }
 
 fn calm(dice: &mut Dice) {

@@ -1,7 +1,6 @@
 //! Looks at the nodes while they are at work: what the clients' answers cannot show.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -30,7 +29,7 @@ pub(crate) struct Witness {
     /// How often a player was seen on its node, and with its keepers.
     pub(crate) seen: usize,
     pub(crate) placed: usize,
-    /// What the nodes said of possible losses.
+    /// The lines in which `view` has reported a possible loss.
     pub(crate) losses: BTreeSet<String>,
     /// What must not be.
     pub(crate) findings: Vec<String>,
@@ -142,14 +141,8 @@ impl Witness {
             }
         }
         let mut lines = BTreeSet::new();
-        for log in fs::read_dir(fleet.sandbox.path("log"))
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
-            let text = fs::read_to_string(log.path()).unwrap_or_default();
+        for (name, text) in fleet.logs() {
             let bad = |line: &&str| line.contains(" ERROR ") || line.contains("panicked at");
-            let name = log.file_name();
             lines.extend(
                 text.lines()
                     .filter(bad)

@@ -132,11 +132,7 @@ impl Forwards {
         token: u64,
         out: &mut dyn Effects,
     ) -> Option<(Pending, Returned)> {
-        let forwarded = self.by_token.remove_if(token, |it| it.is_at(from))?;
-        let Outbound { key, pending, .. } = forwarded.outbound;
-        if let Some(of_driver) = pending.token() {
-            self.forwarded_as.remove(of_driver);
-        }
+        let Outbound { key, pending, .. } = self.take_if(token, |it| it.is_at(from))?;
         Some((pending, self.end_flight(cx, key.hash(), out)))
     }
 
@@ -149,9 +145,9 @@ impl Forwards {
         owner: NodeId,
         out: &mut dyn Effects,
     ) -> Returned {
-        let is_owner = owner == *cx.layout.me() || cx.layout.is_active(&owner);
+        let may_own = owner == *cx.layout.me() || cx.layout.is_active(&owner);
         let forwarded = self.by_token.get_mut(token);
-        let Some(forwarded) = forwarded.filter(|it| it.is_at(from) && is_owner) else {
+        let Some(forwarded) = forwarded.filter(|it| it.is_at(from) && may_own) else {
             return Vec::new();
         };
         (forwarded.to, forwarded.has_left, forwarded.sent_at) = (owner.clone(), false, None);
@@ -256,6 +252,19 @@ impl Forwards {
         }
     }
 
+    /// Takes out the request under this token, if `is_meant` holds for it. Its route stays as it is.
+    fn take_if(
+        &mut self,
+        token: u64,
+        is_meant: impl FnOnce(&Forwarded) -> bool,
+    ) -> Option<Outbound> {
+        let outbound = self.by_token.remove_if(token, |it| is_meant(it))?.outbound;
+        if let Some(of_driver) = outbound.pending.token() {
+            self.forwarded_as.remove(of_driver);
+        }
+        Some(outbound)
+    }
+
     /// Notes that a request of the key with this hash is no longer in flight. After the last one, the held requests leave.
     fn end_flight(&mut self, cx: &Context, hash: u64, out: &mut dyn Effects) -> Returned {
         let is_last = |route: &mut Route| {
@@ -267,13 +276,7 @@ impl Forwards {
             return Vec::new();
         };
         if to == *cx.layout.me() {
-            let take = |token| {
-                let outbound = self.by_token.remove(token)?.outbound;
-                if let Some(of_driver) = outbound.pending.token() {
-                    self.forwarded_as.remove(of_driver);
-                }
-                Some((token, outbound))
-            };
+            let take = |token| Some((token, self.take_if(token, |_| true)?));
             return held.into_iter().filter_map(take).collect();
         }
         for token in &held {

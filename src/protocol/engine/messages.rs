@@ -411,7 +411,7 @@ pub enum Ran {
     },
     /// Handled for the first time, and nothing but the dedup window has changed.
     Read {
-        /// What the client gets.
+        /// The reply to the client.
         reply: Blob,
         /// The state with the id of the request. None if there is no memory to back that up.
         data: Option<Blob>,

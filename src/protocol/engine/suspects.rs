@@ -221,7 +221,7 @@ impl Trials<'_> {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);
             } else {
-                // The server has just gone to rest here, and its home does not know yet. The suspect leaves again after its trial.
+                // The actor was just passivated here, and its home does not know yet. The possible poison message is retried later.
                 self.suspects.waiting.push_back(request);
             }
         }

@@ -2,7 +2,7 @@
 //! engine by inputs.
 
 use super::intake::KEY_SHARE;
-use super::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Request};
+use super::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Report, Request};
 use crate::protocol::blob::Blob;
 use crate::protocol::placement::Placement;
 use crate::protocol::types::{ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId};
@@ -185,6 +185,12 @@ impl Fixture {
             gen_,
             ran,
         })
+    }
+
+    /// A member answers the inquiry about the key.
+    pub(super) fn reported(&mut self, from: &str, report: Report) -> Vec<Effect> {
+        let key = self.key.clone();
+        self.hear(from, Msg::Report { key, report })
     }
 
     /// A keeper acknowledges a version of the owned key.

@@ -3,7 +3,7 @@
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
-use crate::protocol::types::{Epoch, RequestId};
+use crate::protocol::types::RequestId;
 
 #[test]
 fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
@@ -128,11 +128,7 @@ fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
             owner: owner(),
         },
     );
-    let elsewhere = |token| Msg::Reply {
-        token,
-        answer: Answer::Elsewhere(owner()),
-    };
-    assert_eq!(sent_to("a@h", &effects), [&elsewhere(5)]);
+    assert_eq!(sent_to("a@h", &effects), [&elsewhere(5, "b@h")]);
     assert_eq!(sent_to("b@h", &effects), [] as [&Msg; 0]);
 
     let mut of_client = Fixture::of("a@h");
@@ -146,10 +142,10 @@ fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
         ] => (request.id, request.again, request.span),
         _ => panic!("it is not forwarded: {effects:?}"),
     };
-    let effects = of_client.hear("c@h", elsewhere(1));
+    let effects = of_client.hear("c@h", elsewhere(1, "b@h"));
     assert_eq!(span(&effects), (Some(RequestId(5)), false, 0));
     // The first node no longer has it.
-    assert_eq!(of_client.hear("c@h", elsewhere(1)), []);
+    assert_eq!(of_client.hear("c@h", elsewhere(1, "b@h")), []);
     let answer = Msg::Reply {
         token: 1,
         answer: Answer::Reply(data("five")),
@@ -244,12 +240,5 @@ fn held_requests_run_here_if_this_node_is_the_new_owner() {
     let mut part = redirected("c@h");
     let effects = part.hear("a@h", elsewhere(2, "c@h"));
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
-    let grant = Msg::Grant {
-        key: part.key.clone(),
-        gen_: Epoch(1),
-        ver: 1,
-        data: data("1"),
-        rests: 0,
-    };
-    assert_eq!(runs(&part.hear("a@h", grant)), 3);
+    assert_eq!(runs(&part.granted(1, "1", 0)), 3);
 }

@@ -15,13 +15,6 @@ fn new_home() -> Fixture {
     part
 }
 
-impl Fixture {
-    fn reported(&mut self, from: &str, report: Report) -> Vec<Effect> {
-        let key = self.key.clone();
-        self.hear(from, Msg::Report { key, report })
-    }
-}
-
 fn copy(gen_: u64, ver: u64, state: &'static str) -> Report {
     Report::Copy {
         gen_: Epoch(gen_),

@@ -163,8 +163,7 @@ fn the_new_home_of_a_degraded_cluster_inquires_before_it_answers() {
         sent_to("c@h", &effects)[..],
         [Msg::Inquire { .. }]
     ));
-    let (key, report) = (home.key.clone(), Report::Nothing);
-    let effects = home.hear("c@h", Msg::Report { key, report });
+    let effects = home.reported("c@h", Report::Nothing);
     let nowhere = Msg::Located { token, found: None };
     assert_eq!(sent_to("c@h", &effects), [&nowhere]);
 }
@@ -172,14 +171,7 @@ fn the_new_home_of_a_degraded_cluster_inquires_before_it_answers() {
 #[test]
 fn the_owner_in_a_degraded_cluster_answers_for_itself() {
     let mut owner = Fixture::of("c@h");
-    let grant = Msg::Grant {
-        key: owner.key.clone(),
-        gen_: Epoch(1),
-        ver: 1,
-        data: data("1"),
-        rests: 0,
-    };
-    owner.hear("a@h", grant);
+    owner.granted(1, "1", 0);
     degrade(&mut owner);
     let (token, key) = (9, owner.key.clone());
     let effects = owner.hear("b@h", Msg::Locate { key, token });
