@@ -307,10 +307,21 @@ impl Node {
         lines.into_iter().map(player).collect()
     }
 
+    /// Sends a signal. After SIGSTOP it waits for the stop, since the threads of a busy machine run on for a moment.
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.pid).expect("a process number"));
         // The process is ours and not waited for yet: the number is still its own.
         signal::kill(pid, signal).expect("a signal to a child");
+        let is_stopped = |thread: fs::DirEntry| {
+            let status = fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|it| it.contains("State:\tT"))
+        };
+        if signal == Signal::SIGSTOP {
+            super::wait_until("all threads have stopped", || {
+                let threads = fs::read_dir(format!("/proc/{pid}/task")).expect("its threads");
+                threads.flatten().all(is_stopped)
+            });
+        }
     }
 
     /// How many bytes of memory its process has.
