@@ -79,7 +79,7 @@ pub struct Vitals {
 }
 
 /// The largest state of one actor type on one node. A write on that node counts at once. Backups, and states that have shrunk, count within
-/// about five minutes for each million records.
+/// ten minutes, and within seconds if the node has few records.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

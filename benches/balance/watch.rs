@@ -115,7 +115,8 @@ fn judge_rate(seconds: &[Second], goal: Goal) {
         means.fold(f64::INFINITY, f64::min) / before
     };
     let rates = format!(
-        "{:.0} % of {before:.0} calls/s in the worst {DURING_S} s, {:.0} % in the worst second",
+        "{:.0} % of {before:.0} calls/s in the mean, {:.0} % in the worst {DURING_S} s, {:.0} % in the worst second",
+        100.0 * mean(during) / before,
         100.0 * lowest(DURING_S),
         100.0 * lowest(1)
     );

@@ -1,7 +1,7 @@
 //! Compares the memory of nodes with the sizing formula of the guide:
 //!
 //! ```text
-//!   BASE + stored copies × (state + COPY) + active actors × (state + ACTIVE)
+//!   BASE + stored copies × (9/8 state + COPY) + active actors × (9/8 state + ACTIVE)
 //! ```
 //!
 //! The stored copies of a node are all its records, including those of its active actors.
@@ -44,6 +44,8 @@ pub(crate) fn run(sizes: impl Iterator<Item = Settings>) -> Res<()> {
 }
 
 fn predicted(state: u64, copies: u64, active: u64) -> u64 {
+    // The allocator rounds a block up by as much as a quarter.
+    let state = state + state / 8;
     BASE_BYTES + copies * (state + COPY_BYTES) + active * (state + ACTIVE_BYTES)
 }
 

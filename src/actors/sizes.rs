@@ -2,11 +2,13 @@
 //! when a slow walk through the table has passed them.
 
 use crate::protocol::engine::Engine;
+use crate::protocol::part::TICK_MS;
 use crate::protocol::snapshot;
 use crate::protocol::types::Kind;
 
-/// How many places of the table the walk looks at in a tick.
-const WALKED_AT_A_TICK: usize = 128;
+/// The walk takes at most five minutes. It is slow because each place costs a cache miss or two.
+const WALK_TICKS: usize = (300_000 / TICK_MS) as usize;
+const PLACES_AT_A_TICK_MIN: usize = 8;
 
 /// The sizes that one shard has seen.
 #[derive(Default)]
@@ -30,14 +32,15 @@ impl Sizes {
 
     /// Goes on with the walk. Only the types that `is_hosted` count, since only they have names here and their number is bounded.
     pub(super) fn tick(&mut self, engine: &Engine, is_hosted: impl Fn(Kind) -> bool) {
-        let end = engine.places().min(self.next + WALKED_AT_A_TICK);
+        let places = engine.places();
+        let end = places.min(self.next + places.div_ceil(WALK_TICKS).max(PLACES_AT_A_TICK_MIN));
         for (kind, snapshot) in (self.next..end).filter_map(|it| engine.snapshot_at(it)) {
             if is_hosted(kind) {
                 self.note(kind, snapshot);
             }
         }
         self.next = end;
-        if end == engine.places() {
+        if end == places {
             self.next = 0;
             for (_, now, before) in &mut self.largest {
                 *before = std::mem::take(now);
