@@ -54,7 +54,7 @@ const IMPORT: u8 = 7;
 /// Tell the state.
 const STATE: u8 = 8;
 
-/// See [`arrival`].
+/// See [`arrival`]. The second byte tells it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
 
 /// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer

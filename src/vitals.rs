@@ -78,7 +78,7 @@ pub struct Vitals {
     pub moves: u64,
 }
 
-/// The largest state of one actor type on one node. A write on that node counts at once. Backups, and states that have shrunk, count within
+/// The largest state of one actor type on one node. Growth on that node counts at once. Backups, and states that have shrunk, count within
 /// ten minutes, and within seconds if the node has few records.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,7 +1,7 @@
 //! Compares the memory of nodes with the sizing formula of the guide:
 //!
 //! ```text
-//!   BASE + stored copies × (9/8 state + COPY) + active actors × (9/8 state + ACTIVE)
+//!   BASE + BUFFERS × state + stored copies × (9/8 state + COPY) + active actors × (9/8 state + ACTIVE)
 //! ```
 //!
 //! The stored copies of a node are all its records, including those of its active actors.
@@ -15,6 +15,7 @@ use crate::support::{Res, memory, verdict};
 use crate::{MIB, mib};
 
 const BASE_BYTES: u64 = 20 * MIB;
+const BUFFERS: u64 = 12;
 const COPY_BYTES: u64 = 200;
 /// For an actor that has a ractor actor of its own: see `benches/memory.rs`.
 const ACTIVE_BYTES: u64 = 11_900;
@@ -44,15 +45,16 @@ pub(crate) fn run(sizes: impl Iterator<Item = Settings>) -> Res<()> {
 }
 
 fn predicted(state: u64, copies: u64, active: u64) -> u64 {
+    let fixed = BASE_BYTES + BUFFERS * state;
     // The allocator rounds a block up by as much as a quarter.
     let state = state + state / 8;
-    BASE_BYTES + copies * (state + COPY_BYTES) + active * (state + ACTIVE_BYTES)
+    fixed + copies * (state + COPY_BYTES) + active * (state + ACTIVE_BYTES)
 }
 
 /// Gives each node states for about half of the limit, under a far larger budget. Returns measured / predicted for each node.
 fn measure(settings: Settings, stays_active: bool) -> Res<Vec<f64>> {
     let state = settings.state_bytes as u64;
-    let each = predicted(state, COPIES, stays_active.into()) - BASE_BYTES;
+    let each = predicted(state, COPIES, stays_active.into()) - predicted(state, 0, 0);
     let per_node = (settings.limit_bytes / 2).div_ceil(each);
     let mut cluster = Cluster::start(Settings {
         limit_bytes: 16 * settings.limit_bytes,

@@ -12,6 +12,7 @@ use crate::call::meter::Meter;
 use crate::call::{self, Asked, Calls, Probe, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
+use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Answer, Located, Page, Request, Selection};
 use crate::protocol::members::Status;
 use crate::protocol::part::requests;
@@ -51,6 +52,16 @@ impl Shared {
     pub(crate) async fn locate(&self, key: KeyRef<'_>) -> Result<Option<Located>, CallError> {
         let part = self.part_that_serves(part_of(key))?;
         self.found(part, part.locate(key)).await
+    }
+
+    /// The outcome of a probe whose home had no room to create the actor. That refusal does not show that the actor is absent: it needs no
+    /// lease, and may be older than the probe. A location does.
+    async fn refused_probe(&self, probe: Probe, key: Key) -> Result<Blob, CallError> {
+        match self.locate(key.borrowed()).await? {
+            None => probe.outcome_if_absent(),
+            // The actor was created meanwhile, so a retry reaches it.
+            Some(_) => Err(CallError::Overloaded),
+        }
     }
 
     /// The selected keys of a server type in one part whose hashes are `from` or greater, a range of them.
@@ -218,7 +229,8 @@ impl Calls for NodeCalls {
         };
         let patience = patience.unwrap_or(shared.config.call_timeout);
         let client = Client::new(patience, is_inside);
-        let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
+        let probe = Probe::of(&request).map(|probe| (probe, key.to_key()));
+        let of_handler = call::of_handler(&request);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
         let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
             Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
@@ -234,8 +246,9 @@ impl Calls for NodeCalls {
             };
             match (answer, probe) {
                 (Some(Answer::Reply(outcome)), _) => Ok(outcome),
-                // The home has said that there is no such actor.
-                (Some(Answer::Full), Some(probe)) => probe.outcome_if_absent(),
+                (Some(Answer::Full), Some((probe, key))) => {
+                    Box::pin(shared.refused_probe(probe, key)).await
+                }
                 (Some(other), _) => Err(shared.refusal(&other)),
                 (None, _) => Err(unanswered(&shared.parts[part], patience)),
             }

@@ -338,7 +338,7 @@ impl Driver {
         self.round.outcomes += ran.weight();
         let (key, gen_) = server.name();
         if !server.has_ended() {
-            if let Some(data) = ran.data() {
+            if let Some(data) = ran.data().filter(|it| it.len() != server.bytes()) {
                 self.servers.resize(server, data.len());
                 self.sizes.note(key.kind(), data);
             }

@@ -54,7 +54,8 @@ impl Mover {
         let end = places.min(self.next + places.div_ceil(SCAN_TICKS).max(least));
         let mut candidates = Vec::new();
         servers.look_at(self.next..end, urgency, |instance, affinity| {
-            if affinity != Affinity::Here {
+            // A closed actor is draining already.
+            if affinity != Affinity::Here && instance.is_open() {
                 candidates.push((Arc::clone(instance), affinity));
             }
         });

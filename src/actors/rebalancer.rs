@@ -263,9 +263,9 @@ impl Rebalancer {
             };
             let hosts = self.members.iter().filter(|it| it.hosts.has(kind));
             let mut hosts: Vec<&NodeId> = hosts.map(|it| &it.id).collect();
-            // A member that is short of memory only gives actors away.
             let mean =
                 hosts.iter().map(count).fold(0, u64::saturating_add) / hosts.len().max(1) as u64;
+            // A member that is short of memory only gives actors away.
             hosts.retain(|id| !short.contains(id) || count(id) > mean);
             let counts: Vec<u64> = hosts.iter().map(count).collect();
             let is_under_way = self.uneven.contains(&kind) || self.request.is_some();

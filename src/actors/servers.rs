@@ -187,10 +187,8 @@ impl Servers {
 
     /// Notes the size of the next version of an active actor.
     pub(super) fn resize(&mut self, instance: &Instance, bytes: usize) {
-        if bytes != instance.bytes() {
-            self.bytes = self.bytes + bytes - instance.bytes();
-            instance.set_bytes(bytes);
-        }
+        self.bytes = self.bytes + bytes - instance.bytes();
+        instance.set_bytes(bytes);
     }
 
     /// How many actors of each type are busy.

@@ -1,5 +1,5 @@
-//! Finds the largest state of each actor type in one shard. A write of this node counts at once. Copies and states that have shrunk count
-//! when a slow walk through the table has passed them.
+//! Finds the largest state of each actor type in one shard. A write of this node that changes a size counts at once. Copies and states that
+//! have shrunk count when a slow walk through the table has passed them.
 
 use crate::protocol::engine::Engine;
 use crate::protocol::part::TICK_MS;

@@ -5,7 +5,7 @@
 //! - *Locality outranks balance.* An actor that is nearly always called through one node belongs there. Only an actor with mixed
 //!   callers moves to even the load.
 //! - *Only sustained traffic counts.* The callers of an actor must show the same pattern for [`SUSTAINED_TICKS`]. A moved actor begins
-//!   without a history, so it stays at least that long.
+//!   without a history, so it stays at least that long, unless an operator asks.
 //! - *The members agree without a coordinator.* Each one computes the same [`transfers`] from the counts that all report, and carries out
 //!   its own. A band around the mean keeps noise from moving anything.
 //!
@@ -20,16 +20,20 @@ pub const SUSTAINED_TICKS: u32 = (10_000 / TICK_MS) as u32;
 /// An actor is busy for this long after a call.
 pub const BUSY_TICKS: u32 = (30_000 / TICK_MS) as u32;
 
-/// A call through another node costs the leading node so many points. So its score grows while it makes more than 8 of 9 calls.
-const PENALTY: u8 = 8;
+/// A call through another node costs the leading node so many points. So its score grows while it makes more than 3 of 4 calls.
+const PENALTY: u8 = 3;
+
+/// The same for its strict score, which grows while it makes more than 8 of 9 calls. The gap between the two shares keeps an actor from
+/// moving to its caller and away again.
+const STRICT_PENALTY: u8 = 8;
 
 /// From this score on, an actor does not move for balance.
 const LEANS: u8 = 4;
 
-/// From this score on, an actor moves to its caller. Two nodes with random calls reach it once in a million calls.
+/// From this strict score on, an actor moves to its caller. Two nodes with random calls reach it about once in a million calls.
 const FOLLOWS: u8 = 20;
 
-/// The highest score. A new caller takes the lead after four calls.
+/// The highest score. A new caller takes the lead after eleven calls.
 const SCORE_MAX: u8 = 32;
 
 /// Fewer calls do not show that the callers are mixed.
@@ -59,6 +63,7 @@ impl Caller {
 pub struct Callers {
     leader: Caller,
     score: u8,
+    strict_score: u8,
     has_dissent: bool,
     /// How many calls there were. After the highest count it goes on from [`MIXED_CALLS_MIN`].
     calls: u16,
@@ -82,11 +87,17 @@ impl Callers {
         self.calls = self.calls.checked_add(1).unwrap_or(MIXED_CALLS_MIN);
         match caller {
             None => {}
-            Some(caller) if caller == self.leader => self.score = SCORE_MAX.min(self.score + 1),
-            Some(_) if self.score > PENALTY => self.score -= PENALTY,
+            Some(caller) if caller == self.leader => {
+                self.score = SCORE_MAX.min(self.score + 1);
+                self.strict_score = SCORE_MAX.min(self.strict_score + 1);
+            }
+            Some(_) if self.score > PENALTY => {
+                self.score -= PENALTY;
+                self.strict_score = self.strict_score.saturating_sub(STRICT_PENALTY);
+            }
             Some(caller) => {
                 self.has_dissent |= self.score > 0;
-                (self.leader, self.score) = (caller, 1);
+                (self.leader, self.score, self.strict_score) = (caller, 1, 1);
             }
         }
         self
@@ -106,7 +117,8 @@ impl Callers {
 
 impl From<Callers> for u64 {
     fn from(it: Callers) -> Self {
-        let rest = u32::from(it.calls) << 16 | u32::from(it.has_dissent) << 8 | u32::from(it.score);
+        let strict = it.strict_score << 1 | u8::from(it.has_dissent);
+        let rest = u32::from(it.calls) << 16 | u32::from(strict) << 8 | u32::from(it.score);
         u64::from(it.leader.0) << 32 | u64::from(rest)
     }
 }
@@ -116,6 +128,7 @@ impl From<u64> for Callers {
         Self {
             leader: Caller((bits >> 32) as u32),
             calls: (bits >> 16) as u16,
+            strict_score: (bits >> 8) as u8 >> 1,
             has_dissent: bits >> 8 & 1 == 1,
             score: bits as u8,
         }
@@ -186,7 +199,9 @@ impl History {
         }
         match self.callers.pattern(is_urgent) {
             Pattern::Mixed => Affinity::Anywhere,
-            Pattern::Leans(caller) if caller != Caller::LOCAL && self.callers.score >= FOLLOWS => {
+            Pattern::Leans(caller)
+                if caller != Caller::LOCAL && self.callers.strict_score >= FOLLOWS =>
+            {
                 Affinity::To(caller)
             }
             Pattern::Leans(_) | Pattern::Unknown => Affinity::Here,

@@ -171,7 +171,6 @@ impl Part {
             Input::Move { key, gen_, to } => {
                 self.step(leased, engine::Input::Move { key, gen_, to })
             }
-
             Input::Room(room) => self.step(leased, engine::Input::Room(room)),
             Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
 

@@ -81,6 +81,7 @@ impl Admission<'_> {
         let reply = call::failed(&CallFailure::Passing(failure));
         let version = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
         debug_assert!(version.is_none(), "a refusal makes no version");
+        // Like a read, a refusal does not wait for a keeper that refuses copies.
         Ran::Read { reply, data: None }
     }
 }

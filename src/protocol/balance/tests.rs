@@ -98,6 +98,17 @@ fn random_callers_do_not_pull_an_actor_back_and_forth() {
 }
 
 #[test]
+fn an_actor_with_nine_of_ten_calls_through_its_own_node_never_moves() {
+    let mut actor = Actor::new();
+    actor.after([Some(Caller::LOCAL); 32]);
+    let mut random = (0..).map(|n| Some(if mix(n) % 10 == 0 { A } else { Caller::LOCAL }));
+    for _ in 0..20_000 {
+        actor.after(random.by_ref().take(7));
+        assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Here);
+    }
+}
+
+#[test]
 fn noise_begins_no_rebalancing_and_one_that_has_begun_goes_further() {
     assert!(!is_uneven(&[1_090, 1_000, 910], false));
     assert!(is_uneven(&[1_090, 1_000, 910], true));

@@ -6,11 +6,12 @@
 //!   further loss is reported as a possible loss, and no copy is dropped for it. The cluster is *degraded*.
 //! - *A home refuses a new key* if a member that would store it is full, and leaves no record behind.
 //! - *A member that is short of memory activates only the keys whose first host it is.* That member has the record already.
-//! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies. It needs
-//!   so many copies that their loss, together with the members that are lost already, would be reported as a possible loss. So a version
-//!   that a client has read never vanishes silently. The members forget a loss only when a barrier is complete, and the owner is not done
-//!   before its keepers have the version that was read. A write still waits for all keepers, and so does its retry.
-//!   So does a read if nobody is lost, or if the owner has got the key after it was done.
+//! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies.
+//! - *A version that a client has read never vanishes silently.* It needs so many copies that their loss, together with the members that
+//!   are lost already, would be reported as a possible loss. The members forget a loss only when a barrier is complete, and the owner is
+//!   not done before its keepers have the version that was read.
+//! - *All other replies wait for all keepers:* those to a write and to its retry, and that to a read if nobody is lost, or if the owner has
+//!   got the key after it was done.
 //! - *A full member drops its surplus records before the barrier*, or a new member would not help: see `slots/sweep.rs`.
 //!
 //! [`Room`] is the driver's latest word. [`Lost`] owns the members that were lost since this node was last done.

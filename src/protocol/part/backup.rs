@@ -139,8 +139,9 @@ impl Backup {
             Change::State(state) => state.len(),
             Change::Deleted => return 0,
         };
-        // The time has no bearing on the weight.
-        let next = (!timers.is_empty()).then(|| self.timers.after(self.rung, timers.to_vec(), 0));
+        // A timer that has fired makes room for the state. The time has no bearing on the weight.
+        let counts = !timers.is_empty() || self.rung.is_some() && after > before;
+        let next = counts.then(|| self.timers.after(self.rung, timers.to_vec(), 0));
         let next = next.and_then(Result::ok);
         let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
         (after + of_timers.1).saturating_sub(before + of_timers.0)
@@ -533,6 +534,20 @@ mod tests {
         backup.end_timer();
         backup.fail(&ring, b"", Failure::Final, || 530);
         assert_eq!(backup.timers()[0].due, hour + 500);
+    }
+
+    #[test]
+    fn a_timer_that_ends_makes_room_for_the_state() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let timers = vec![TimerChange::Set(Timer::new(500, 500, Blob::EMPTY))];
+        let state = Change::State(Blob::EMPTY);
+        let written = backup.write(&call::without_id(b""), b"", state, timers, || 0);
+        assert!(written.is_ok());
+        let grown = Change::State(Blob::from(b"more"));
+        assert_eq!(backup.growth(&grown, &[]), 4);
+        backup.due_timer(&requests::timer(500, 500));
+        backup.end_timer();
+        assert_eq!(backup.growth(&grown, &[]), 0);
     }
 
     #[test]
