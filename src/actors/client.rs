@@ -229,8 +229,7 @@ impl Calls for NodeCalls {
         };
         let patience = patience.unwrap_or(shared.config.call_timeout);
         let client = Client::new(patience, is_inside);
-        let probe = Probe::of(&request).map(|probe| (probe, key.to_key()));
-        let of_handler = call::of_handler(&request);
+        let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
         let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
             Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
@@ -244,22 +243,31 @@ impl Calls for NodeCalls {
                 true => wait.answer().await,
                 false => timeout(patience, wait.answer()).await.ok().flatten(),
             };
-            match (answer, probe) {
-                (Some(Answer::Reply(outcome)), _) => Ok(outcome),
-                (Some(Answer::Full), Some((probe, key))) => {
-                    Box::pin(shared.refused_probe(probe, key)).await
-                }
-                (Some(other), _) => Err(shared.refusal(&other)),
-                (None, _) => Err(unanswered(&shared.parts[part], patience)),
+            match answer {
+                Some(Answer::Reply(outcome)) => Ok(outcome),
+                // This does not count as a refused write.
+                Some(Answer::Full) if probe.is_some() => Err(CallError::Full),
+                Some(other) => Err(shared.refusal(&other)),
+                None => Err(unanswered(&shared.parts[part], patience)),
             }
         };
-        Ok(Asked::Later(match of_handler {
+        let outcome: BoxFuture<'static, _> = match of_handler {
             None => Box::pin(outcome),
             Some((call, at, this_node)) => Box::pin(async move {
                 let ways = (Arc::clone(&this_node.calls), &this_node.open_calls);
                 circles::answer(ways, call, at, outcome).await
             }),
-        }))
+        };
+        let Some(probe) = probe else {
+            return Ok(Asked::Later(outcome));
+        };
+        let (shared, key) = (Arc::clone(&self.shared), key.to_key());
+        Ok(Asked::Later(Box::pin(async move {
+            match outcome.await {
+                Err(CallError::Full) => shared.refused_probe(probe, key).await,
+                outcome => outcome,
+            }
+        })))
     }
 }
 

@@ -101,7 +101,8 @@ fn random_callers_do_not_pull_an_actor_back_and_forth() {
 fn an_actor_with_nine_of_ten_calls_through_its_own_node_never_moves() {
     let mut actor = Actor::new();
     actor.after([Some(Caller::LOCAL); 32]);
-    let mut random = (0..).map(|n| Some(if mix(n) % 10 == 0 { A } else { Caller::LOCAL }));
+    let callers = [&[Caller::LOCAL; 9][..], &[A]].concat();
+    let mut random = (0..).map(|n| Some(callers[(mix(n) % 10) as usize]));
     for _ in 0..20_000 {
         actor.after(random.by_ref().take(7));
         assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Here);
