@@ -122,7 +122,7 @@ fn memory_is_short_beside_other_events() {
                 rests: 1,
                 ..degraded.clone()
             },
-            64_848,
+            65_276,
         ),
         (
             Cfg {
