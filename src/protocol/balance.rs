@@ -39,6 +39,9 @@ const SCORE_MAX: u8 = 32;
 /// Fewer calls do not show that the callers are mixed.
 const MIXED_CALLS_MIN: u16 = 8;
 
+/// An actor that has moved needs so many calls before it moves for balance. Its first calls may look mixed although it has followed them.
+const CALLS_AFTER_MOVE: u16 = 32;
+
 /// Rebalancing begins when a member is further from its share than this percentage, and ends when all are within the second one.
 const BEGINS_AT: u64 = 10;
 const ENDS_AT: u64 = 2;
@@ -198,6 +201,9 @@ impl History {
             return Affinity::Here;
         }
         match self.callers.pattern(is_urgent) {
+            Pattern::Mixed if self.has_moved && self.callers.calls < CALLS_AFTER_MOVE => {
+                Affinity::Here
+            }
             Pattern::Mixed => Affinity::Anywhere,
             Pattern::Leans(caller)
                 if caller != Caller::LOCAL && self.callers.strict_score >= FOLLOWS =>

@@ -19,7 +19,7 @@ impl FromStr for Delay {
         match text.parse() {
             Ok(seconds) => Ok(Self::Seconds(seconds)),
             Err(_) if text == "never" => Ok(Self::Never),
-            Err(_) => Err("give a number of seconds, or 'never'"),
+            Err(_) => Err("give a whole number of seconds, or 'never'"),
         }
     }
 }

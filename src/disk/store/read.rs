@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::files::{Files, numbers, path};
 use crate::disk::batch::{self, Entry};
 use crate::disk::error::{Error, at};
-use crate::disk::file::{self, HEAD_LEN, Head, NoHead, Piece};
+use crate::disk::file::{self, HEAD_LEN, Head, NoHead, Piece, Window};
 use crate::disk::newest::Newest;
 use crate::disk::refusal::Refusal;
 use crate::protocol::disks::Found;
@@ -21,6 +21,10 @@ use crate::protocol::types::Epoch;
 
 /// A file with an unreadable block is read in blocks of this size.
 const BLOCK_LEN: usize = 4_096;
+
+/// A file is read in windows of this size, since a node may need all its memory for the records. The window doubles for a larger frame.
+/// From a damaged frame on, it takes the rest of the file.
+const WINDOW_LEN: usize = 2 << 20;
 
 /// What a store has, beside its records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -171,19 +175,6 @@ fn one(
     take: &mut impl FnMut(&Entry<'_>),
 ) -> Result<(u64, file::Read), Error> {
     let (number, path) = (file.number, path(dir, file.number));
-    let (bytes, durable) = match fs::read(&path) {
-        Err(error) if is_bad_block(&error) => {
-            let len = fs::metadata(&path).map_or(0, |it| it.len());
-            let open = File::open(&path).ok();
-            let bytes = by_blocks(len, |block, at| {
-                open.as_ref()
-                    .is_some_and(|it| it.read_exact_at(block, at).is_ok())
-            });
-            // Zeros in the place of the last block must not pass for a torn end.
-            (bytes, durable.filter(|_| !is_last).unwrap_or(len))
-        }
-        read => (read.map_err(at("read", &path))?, durable.unwrap_or(0)),
-    };
     let found = &mut contents.found;
     let mut take = |entry: &Entry<'_>| {
         match *entry {
@@ -198,15 +189,40 @@ fn one(
     };
     let mut damaged = file.head.is_none().then_some(0..HEAD_LEN as u64);
     let mut damage = |start, end| damaged.get_or_insert(start..end).end = end;
-    let read = file::read(&bytes, number, durable, |piece| match piece {
-        Piece::Whole(range) if batch::read(&bytes[range.clone()], &mut take).is_some() => {}
-        Piece::Whole(range) => damage(range.start as u64, range.end as u64),
-        Piece::Damaged(range) => {
-            let start = range.start as u64;
-            damage(start, range.end as u64);
-            batch::salvage(&bytes[range], number, start, |entry| _ = take(entry));
+    let (mut read, mut window_len) = (file::Read::default(), WINDOW_LEN);
+    let (len, durable) = loop {
+        let before = read.end as usize;
+        let start = before / BLOCK_LEN * BLOCK_LEN;
+        let (bytes, has_bad_block) = load(&path, start, window_len).map_err(at("read", &path))?;
+        let window = Window {
+            number,
+            start,
+            bytes: &bytes,
+        };
+        let mut take = |piece| match piece {
+            Piece::Whole(range) if batch::read(window.get(range.clone()), &mut take).is_some() => {}
+            Piece::Whole(range) => damage(range.start as u64, range.end as u64),
+            Piece::Damaged(range) => {
+                let start = range.start as u64;
+                damage(start, range.end as u64);
+                batch::salvage(window.get(range), number, start, |entry| _ = take(entry));
+            }
+        };
+        if bytes.len() < window_len {
+            let len = window.end() as u64;
+            let durable = match has_bad_block {
+                // Zeros in the place of the last block must not pass for a torn end.
+                true => durable.filter(|_| !is_last).unwrap_or(len),
+                false => durable.unwrap_or(0),
+            };
+            window.read_rest(&mut read, durable, &mut take);
+            break (len, durable);
         }
-    });
+        window.read_whole(&mut read, &mut take);
+        if read.end as usize == before {
+            window_len *= 2;
+        }
+    };
     if read.end < durable {
         damage(read.end, durable);
     }
@@ -214,7 +230,30 @@ fn one(
         let bytes = damaged;
         contents.damage.push(Damage { path, bytes });
     }
-    Ok((bytes.len() as u64, read))
+    Ok((len, read))
+}
+
+/// Reads up to `len` bytes of a file from `start` on, and says whether a block among them is unreadable.
+fn load(path: &Path, start: usize, len: usize) -> io::Result<(Vec<u8>, bool)> {
+    let (start, mut bytes) = (start as u64, Vec::new());
+    let rest = fs::metadata(path).map_or(0, |it| it.len().saturating_sub(start));
+    let expected = rest.min(len as u64);
+    bytes.reserve_exact(expected as usize);
+    let read = File::open(path).and_then(|mut file| {
+        file.seek(SeekFrom::Start(start))?;
+        file.take(len as u64).read_to_end(&mut bytes)
+    });
+    match read {
+        Err(error) if is_bad_block(&error) => {
+            let open = File::open(path).ok();
+            let read_at = |block: &mut [u8], at| {
+                open.as_ref()
+                    .is_some_and(|it| it.read_exact_at(block, start + at).is_ok())
+            };
+            Ok((by_blocks(expected, read_at), true))
+        }
+        read => read.map(|_| (bytes, false)),
+    }
 }
 
 /// Whether the disk cannot read a block, or the file system has found a wrong checksum in it.

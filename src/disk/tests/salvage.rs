@@ -45,6 +45,32 @@ fn each_flipped_bit_costs_at_most_the_record_that_it_is_in() {
 }
 
 #[test]
+fn a_file_of_several_windows_loses_only_its_damaged_record() {
+    let data = Data::new();
+    let (small, large) = ("s".repeat(700_001), "l".repeat(5_000_000));
+    let names = Vec::from_iter((0..12).map(|number| format!("p{number:04}")));
+    let mut written = Vec::from_iter(names.iter().map(|name| (name.as_str(), small.as_str())));
+    written[4].1 = &large;
+    let (mut store, ..) = data.open();
+    written.chunks(1).for_each(|one| write(&mut store, one));
+    store.close().expect("the store closes");
+    drop(store);
+    let (_, contents, all) = data.open();
+    // The records are too large for the message of `assert_eq`.
+    assert!(contents.was_closed && all == records(&written));
+
+    let (file, whole) = data.files().swap_remove(0);
+    for (name, state) in [written[0], written[4], written[7], written[11]] {
+        let mut bytes = whole.clone();
+        bytes[extent(&whole, name, state).expect("it is there").start + 100] ^= 1;
+        replace(&file, bytes);
+        let mut intact = records(&written);
+        intact.remove(name);
+        assert!(damaged(&data) == (vec![file.clone()], intact), "{name}");
+    }
+}
+
+#[test]
 fn a_zeroed_block_costs_only_its_records_also_at_the_head_and_at_the_end() {
     let data = Data::new();
     let names = Vec::from_iter((0..300).map(|number| format!("p{number:04}")));

@@ -19,7 +19,7 @@ pub(super) fn memory_high(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
     (usage.budget > 0 && usage.fixed() >= usage.mark(PASSIVATE)).then(|| {
         let (fixed, budget) = (Mib(usage.fixed()), Mib(usage.budget));
-        format!("this node needs {fixed} of its {budget} without its active actors, and at {GROW} % no state can grow; {ADVICE}")
+        format!("this node needs {fixed} of its {budget}, with its reserve and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
     })
 }
 
@@ -40,7 +40,7 @@ pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
             true => "so writes that create or grow a state are refused",
             false => "so some actors may then lack a backup and be read-only",
         };
-        format!("after the loss of another node this one would need {needed}, about {GROW} % of its {budget} or more, {effect}; {ADVICE}")
+        format!("after the loss of another node this one would need {needed}, and may use {GROW} % of its {budget}, {effect}; {ADVICE}")
     })
 }
 

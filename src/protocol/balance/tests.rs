@@ -110,6 +110,17 @@ fn an_actor_with_nine_of_ten_calls_through_its_own_node_never_moves() {
 }
 
 #[test]
+fn an_actor_that_has_moved_stays_although_its_first_calls_are_mixed() {
+    let mut actor = Actor::new();
+    actor.history.arrive();
+    let mixed = [Some(Caller::LOCAL), Some(A)];
+    actor.after(mixed.repeat(15));
+    assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Here);
+    actor.after(mixed);
+    assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Anywhere);
+}
+
+#[test]
 fn noise_begins_no_rebalancing_and_one_that_has_begun_goes_further() {
     assert!(!is_uneven(&[1_090, 1_000, 910], false));
     assert!(is_uneven(&[1_090, 1_000, 910], true));
