@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::call::meter::Meter;
 use crate::call::{self, Asked, Calls, Probe, Version};
@@ -56,11 +56,18 @@ impl Shared {
 
     /// The outcome of a probe whose home had no room to create the actor. That refusal does not show that the actor is absent: it needs no
     /// lease, and may be older than the probe. A location does.
-    async fn refused_probe(&self, probe: Probe, key: Key) -> Result<Blob, CallError> {
-        match self.locate(key.borrowed()).await? {
-            None => probe.outcome_if_absent(),
-            // The actor was created meanwhile, so a retry reaches it.
-            Some(_) => Err(CallError::Overloaded),
+    async fn refused_probe(
+        &self,
+        probe: Probe,
+        key: KeyRef<'_>,
+        time_left: Duration,
+    ) -> Result<Blob, CallError> {
+        // The probe was admitted, so it goes on while this node leaves.
+        let part = &self.parts[part_of(key)];
+        match timeout(time_left, self.found(part, part.locate(key))).await {
+            Ok(Ok(None)) => probe.outcome_if_absent(),
+            // The actor was created meanwhile, or its home does not say. The probe is not done.
+            _ => Err(CallError::Overloaded),
         }
     }
 
@@ -261,10 +268,13 @@ impl Calls for NodeCalls {
         let Some(probe) = probe else {
             return Ok(Asked::Later(outcome));
         };
-        let (shared, key) = (Arc::clone(&self.shared), key.to_key());
+        let (shared, key, began) = (Arc::clone(&self.shared), key.to_key(), Instant::now());
         Ok(Asked::Later(Box::pin(async move {
             match outcome.await {
-                Err(CallError::Full) => shared.refused_probe(probe, key).await,
+                Err(CallError::Full) => {
+                    let time_left = patience.saturating_sub(began.elapsed());
+                    shared.refused_probe(probe, key.borrowed(), time_left).await
+                }
                 outcome => outcome,
             }
         })))
