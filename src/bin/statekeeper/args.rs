@@ -729,7 +729,10 @@ mod tests {
             ("a --waiting-bytes 63M", "give at least 64MiB"),
             ("a --memory-max 63M", "give at least 64MiB"),
             ("a --memory-max 1.5G", "a whole number of bytes, MiB, GiB"),
-            ("a --rebalance-after 5m", "whole number of seconds"),
+            (
+                "a --rebalance-after 5m",
+                "give a whole number of seconds, or 'never'",
+            ),
             ("a --awake-max 3", "give a number, at least 4"),
             ("a --idle 5m", "give a number of milliseconds, at least 0"),
             ("a --lease 0", "give a number of milliseconds, at least 1"),
