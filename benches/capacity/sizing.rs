@@ -46,7 +46,7 @@ pub(crate) fn run(sizes: impl Iterator<Item = Settings>) -> Res<()> {
 
 fn predicted(state: u64, copies: u64, active: u64) -> u64 {
     let fixed = BASE_BYTES + BUFFERS * state;
-    // The allocator rounds a block up by as much as a quarter.
+    // The eighth is for the allocator, which rounds sizes up.
     let state = state + state / 8;
     fixed + copies * (state + COPY_BYTES) + active * (state + ACTIVE_BYTES)
 }

@@ -234,8 +234,8 @@ impl Calls for NodeCalls {
             true => &shared.parts[part_of(key)],
             false => shared.part_that_serves(part_of(key))?,
         };
-        let patience = patience.unwrap_or(shared.config.call_timeout);
-        let client = Client::new(patience, is_inside);
+        let call_timeout = patience.unwrap_or(shared.config.call_timeout);
+        let client = Client::new(call_timeout, is_inside);
         let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
         let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
@@ -248,14 +248,14 @@ impl Calls for NodeCalls {
         let outcome = async move {
             let answer = match is_limited {
                 true => wait.answer().await,
-                false => timeout(patience, wait.answer()).await.ok().flatten(),
+                false => timeout(call_timeout, wait.answer()).await.ok().flatten(),
             };
             match answer {
                 Some(Answer::Reply(outcome)) => Ok(outcome),
                 // This does not count as a refused write.
                 Some(Answer::Full) if probe.is_some() => Err(CallError::Full),
                 Some(other) => Err(shared.refusal(&other)),
-                None => Err(unanswered(&shared.parts[part], patience)),
+                None => Err(unanswered(&shared.parts[part], call_timeout)),
             }
         };
         let outcome: BoxFuture<'static, _> = match of_handler {
@@ -272,7 +272,7 @@ impl Calls for NodeCalls {
         Ok(Asked::Later(Box::pin(async move {
             match outcome.await {
                 Err(CallError::Full) => {
-                    let time_left = patience.saturating_sub(began.elapsed());
+                    let time_left = call_timeout.saturating_sub(began.elapsed());
                     shared.refused_probe(probe, key.borrowed(), time_left).await
                 }
                 outcome => outcome,

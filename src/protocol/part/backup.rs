@@ -140,7 +140,7 @@ impl Backup {
             Change::Deleted => return 0,
         };
         // A timer that has fired makes room for the state. The time has no bearing on the weight.
-        let counts = !timers.is_empty() || self.rung.is_some() && after > before;
+        let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
         let next = counts.then(|| self.timers.after(self.rung, timers.to_vec(), 0));
         let next = next.and_then(Result::ok);
         let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
