@@ -1,7 +1,9 @@
-//! The clients: each calls through every node, and asks again elsewhere under the same id where no answer comes.
+//! The chaos clients. Each calls through every node, and retries an unanswered call on another node
+//! under the same id.
 //!
-//! A player remembers ids for five minutes, but only so many. So that no copy of a request that still lies somewhere can outlive
-//! its id, a player gets no new call while too many came after one of its open ids ([`Tickets`]).
+//! A player deduplicates ids for five minutes, but only a limited number of them. A delayed copy of
+//! a request must not outlive its id there. So a player gets no new call while too many calls have
+//! followed one of its open ids ([`Tickets`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -17,18 +19,19 @@ use crate::support::dice::Dice;
 use crate::support::load;
 use crate::support::node::lock;
 
-/// How many players are called at a time; now and then a new one takes the place of one of them.
+/// How many players are in use at a time. Now and then a new player replaces one of them.
 const PLAYERS: usize = 24;
-/// How many of them stay.
+/// How many of the players are never replaced.
 const LASTING: usize = 8;
-/// How many calls may follow an open id: fewer than a player remembers, by what several clients begin at once.
+/// How many calls may follow an open id: the number that a player deduplicates, less a margin for
+/// the calls that several clients begin at once.
 const FOLLOWERS_MAX: u64 = 10_000;
-/// How long copies of a call whose fate nobody told may lie around once the cluster is whole again.
+/// How long copies of a call with an unknown outcome may linger after the cluster has recovered.
 const STALE_AFTER: Duration = Duration::from_secs(10);
-/// How long the clients wait for the answers that are still due at the end: longer than a node's own time-out.
+/// How long the clients wait for outstanding replies at the end: longer than a node's call timeout.
 const LATE_MAX: Duration = Duration::from_secs(15);
 
-/// Which ids of each player may still be carried out.
+/// Tracks the calls of each player that may still be executed.
 #[derive(Default)]
 struct Tickets {
     players: BTreeMap<String, Player>,
@@ -36,15 +39,15 @@ struct Tickets {
 
 #[derive(Default)]
 struct Player {
-    /// Calls so far, and those of them that have copies on their way,
+    /// The number of calls so far, and the calls that have copies in flight.
     begun: u64,
     open: BTreeSet<u64>,
-    /// or may have, for all that anybody knows.
+    /// The calls with an unknown outcome, which may still have copies in flight.
     lost: BTreeSet<u64>,
 }
 
 impl Tickets {
-    /// Begins one more call, if no open one is too old; its number.
+    /// Begins a call and returns its number, unless an open call is too old.
     fn begin(&mut self, player: &str) -> Option<u64> {
         let player = self.players.entry(player.to_owned()).or_default();
         let oldest = player.open.first().into_iter().chain(player.lost.first());
@@ -58,7 +61,7 @@ impl Tickets {
         Some(player.begun)
     }
 
-    /// From now on copies of that call are on their way.
+    /// Records that copies of the call are in flight.
     fn open(&mut self, player: &str, number: u64) {
         self.players
             .entry(player.to_owned())
@@ -67,7 +70,7 @@ impl Tickets {
             .insert(number);
     }
 
-    /// All copies of that call were answered, or at least nobody will answer any more.
+    /// Records that all copies of the call were answered, or that no further reply will come.
     fn close(&mut self, player: &str, number: u64, answered: bool) {
         let player = self.players.entry(player.to_owned()).or_default();
         player.open.remove(&number);
@@ -77,11 +80,11 @@ impl Tickets {
     }
 }
 
-/// What the clients of one run share.
+/// The state that the clients of one run share.
 pub(crate) struct Clients<'a> {
     fleet: &'a Fleet,
     tickets: Mutex<Tickets>,
-    /// Those that are called now, and all that ever were.
+    /// The players in use now. `named` counts all that were ever used.
     players: Mutex<Vec<String>>,
     named: AtomicU64,
     ids: AtomicU64,
@@ -90,7 +93,7 @@ pub(crate) struct Clients<'a> {
     stop: AtomicBool,
 }
 
-/// What must never be answered, and when it was.
+/// A reply that must never be given, and the interval of its call.
 #[derive(Clone, Debug)]
 pub(crate) struct Wrong {
     pub(crate) from: Duration,
@@ -98,9 +101,9 @@ pub(crate) struct Wrong {
     pub(crate) what: String,
 }
 
-/// The copies of a call that were not answered when its client went on.
+/// The attempts of a call that were still unanswered when its client moved on.
 struct Tail {
-    /// Its place among the calls.
+    /// The index of the call in the history.
     call: usize,
     ticket: Option<u64>,
     replies: Receiver<Reply>,
@@ -126,7 +129,7 @@ impl<'a> Clients<'a> {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// All calls so far; those under way are not among them.
+    /// All calls so far, except those in progress.
     pub(crate) fn calls(&self) -> Vec<Call> {
         lock(&self.calls).clone()
     }
@@ -135,20 +138,21 @@ impl<'a> Clients<'a> {
         lock(&self.wrong).clone()
     }
 
-    /// Some players that are called now.
+    /// Picks some of the players in use.
     pub(crate) fn some_players(&self, dice: &mut Dice, count: usize) -> Vec<String> {
         let players = lock(&self.players);
         (0..count).filter_map(|_| dice.pick(&players)).collect()
     }
 
-    /// The cluster has been whole for a while: no copy of an earlier call is on its way any more.
+    /// Records that the cluster has been healthy for a while, so no copy of an earlier call is in
+    /// flight any more.
     pub(crate) fn settled(&self) {
         for player in lock(&self.tickets).players.values_mut() {
             player.lost.clear();
         }
     }
 
-    /// Calls until it is told to stop.
+    /// Makes calls until the clients are stopped.
     pub(crate) fn run(&self, client: usize, mut dice: Dice) {
         let mut tails: Vec<Tail> = Vec::new();
         while !self.stop.load(Ordering::Relaxed) {
@@ -170,20 +174,21 @@ impl<'a> Clients<'a> {
 
     fn player(&self, dice: &mut Dice) -> String {
         let mut players = lock(&self.players);
-        // Some are busier than others.
+        // Skew the load: some players are busier than others.
         let at = (dice.between(0, 100) * dice.between(0, 100)) as usize * PLAYERS / 10_000;
-        // The busiest are called all the time.
+        // The busiest players are never replaced.
         if at >= LASTING && dice.percent(2) {
             players[at] = format!("p{}", self.named.fetch_add(1, Ordering::Relaxed));
         }
         players[at].clone()
     }
 
-    /// One call, a reward if it has a ticket, else a read; tried until it is answered or given up.
+    /// Makes one call: a reward if it has a ticket, otherwise a read. Retries until the call is
+    /// answered or times out.
     fn call(&self, client: usize, player: String, ticket: Option<u64>, dice: &mut Dice) -> Tail {
         let (to, replies) = channel();
         let id = ticket.map(|_| self.ids.fetch_add(1, Ordering::Relaxed) + 1);
-        // Sums of such amounts differ, and a single one is never mistaken for two.
+        // Sums of such amounts are distinct, and one amount is never mistaken for the sum of two.
         let amount = ticket.map_or(0, |_| dice.between(1 << 39, 1 << 40) as i64);
         let line = match id {
             Some(id) => format!("reward_player {player} {amount} --id {id}"),
@@ -205,7 +210,7 @@ impl<'a> Clients<'a> {
         };
         let mut due = 0;
         let mut certain = true;
-        // Some give up while their request is still on its way.
+        // Some clients give up while their request is still in flight.
         let patience = match dice.between(0, 3) {
             0 => dice.between(100, 1_500),
             _ => dice.between(3_000, 12_000),
@@ -214,7 +219,7 @@ impl<'a> Clients<'a> {
         while Instant::now() < give_up && !matches!(call.outcome, Outcome::Total(_)) {
             if self.ask(&mut call, &line, &to, dice) {
                 due += 1;
-                // Impatient now and then: then two nodes have the same request at the same time.
+                // Sometimes retry early, so that two nodes have the same request at the same time.
                 let patience = match dice.between(0, 4) {
                     0 => dice.between(5, 100),
                     1 => dice.between(100, 500),
@@ -233,7 +238,7 @@ impl<'a> Clients<'a> {
         if call.outcome == Outcome::Unknown && certain && due == 0 {
             call.outcome = Outcome::Refused;
         }
-        // A client that asks again although it was answered.
+        // Some clients retry although they got a reply.
         let answered = matches!(call.outcome, Outcome::Total(_));
         if answered && ticket.is_some() && dice.percent(8) && self.ask(&mut call, &line, &to, dice)
         {
@@ -250,7 +255,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Asks some node; false if none runs.
+    /// Sends the request to a random node. Returns false if no node runs.
     fn ask(&self, call: &mut Call, line: &str, to: &Sender<Reply>, dice: &mut Dice) -> bool {
         let mut nodes = self.fleet.nodes();
         if let (Some((last, _)), true) = (call.tries.last(), nodes.len() > 1) {
@@ -260,7 +265,7 @@ impl<'a> Clients<'a> {
             return false;
         };
         if call.id.is_none() {
-            // A read that is forwarded takes a place in the player's memory, every time.
+            // Each forwarded read takes an entry in the player's dedup window.
             lock(&self.tickets).begin(&call.player);
         }
         call.tries.push((node.name().to_owned(), "…".to_owned()));
@@ -268,8 +273,8 @@ impl<'a> Clients<'a> {
         true
     }
 
-    /// Waits for the answer to the last try, and takes those to earlier ones. How many there were, and whether
-    /// each told what happened.
+    /// Waits for the reply to the last attempt, and records replies to earlier ones. Returns the
+    /// number of replies, and whether all of them had a definite outcome.
     fn listen(&self, call: &mut Call, replies: &Receiver<Reply>, until: Instant) -> (usize, bool) {
         let (mut heard, mut certain) = (0, true);
         loop {
@@ -290,7 +295,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Takes one answer; whether it tells what happened.
+    /// Records one reply. Returns whether its outcome is definite.
     fn take(&self, call: &mut Call, Reply { tag, lines }: Reply) -> bool {
         let text = lines.map_or_else(|| "ended".to_owned(), |lines| lines.join(" / "));
         text.clone_into(&mut call.tries[tag].1);
@@ -320,7 +325,7 @@ impl<'a> Clients<'a> {
         true
     }
 
-    /// Takes the late answers of a call; true once all are there.
+    /// Records the late replies of a call. Returns true once all have arrived.
     fn look(&self, tail: &mut Tail) -> bool {
         let mut calls = lock(&self.calls);
         let call = &mut calls[tail.call];
@@ -330,7 +335,8 @@ impl<'a> Clients<'a> {
                     tail.due -= 1;
                     let before = call.outcome.clone();
                     tail.answered &= self.take(call, reply);
-                    // Its client had given up: for him it stays unknown until he hears, which is now.
+                    // The client had given up. It learns the outcome only now, so the call returns
+                    // now.
                     if call.outcome != before {
                         call.returned = self.fleet.now();
                     }

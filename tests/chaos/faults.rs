@@ -1,5 +1,6 @@
-//! The faults: what is done to a cluster, in an order that the seed says, and never more at once than the plan's
-//! backups can bear, unless that is the point.
+//! Fault injection: crashes, pauses, network partitions and membership changes, in an order that
+//! the seed decides. No more nodes fail at once than the plan's backups cover, unless the run tests
+//! exactly that.
 
 use std::thread;
 use std::time::Duration;
@@ -7,49 +8,50 @@ use std::time::Duration;
 use super::fleet::Fleet;
 use crate::support::dice::Dice;
 
-/// Longer than the nodes' suspicion: whoever is silent that long is left behind.
+/// Longer than the failure detector's timeout (`--suspicion`): a node that is silent so long is
+/// evicted.
 const LONG_MS: (u64, u64) = (2_500, 5_000);
-/// Shorter: nobody needs to notice.
+/// Shorter than that timeout: no node needs to be evicted.
 const SHORT_MS: (u64, u64) = (100, 1_700);
 
-/// Just before the others agree on a view without it.
+/// Ends just before the other nodes agree to evict one.
 const SPREAD_MS: (u64, u64) = (1_300, 2_100);
 
-/// One thing that goes wrong.
+/// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A process is killed, and started again when the others went on without it.
+    /// A process is killed, and restarted after its eviction.
     Kill,
-    /// A process is killed and started again at once.
+    /// A process is killed and restarted at once.
     Restart,
-    /// A process is frozen for less than it takes to suspect it.
+    /// A process is frozen for less than the failure detector's timeout.
     FreezeShort,
-    /// A process is frozen until the others went on without it, and beyond.
+    /// A process is frozen until some time after its eviction.
     FreezeLong,
-    /// A cable is pulled, and soon plugged in again.
+    /// A machine is unplugged briefly.
     CutShort,
-    /// A cable is pulled until the others went on without that machine, and beyond.
+    /// A machine is unplugged until some time after its eviction.
     CutLong,
-    /// Two machines cannot hear each other, all others hear both.
+    /// A partial partition: two machines cannot reach each other, but all others reach both.
     Between,
-    /// One machine does not hear another one, which hears it.
+    /// An asymmetric partition: packets between two machines are lost in one direction.
     OneWay,
-    /// Two machines cannot hear each other, and then one of them hears nobody: it is voted out with a lease in hand,
-    /// and nobody can tell it.
+    /// Two machines cannot reach each other, and then one of them receives nothing at all. It is
+    /// evicted while it holds a lease, and cannot be notified.
     Spreading,
-    /// What one machine sends vanishes, it hears everybody.
+    /// A machine's outgoing packets are lost. It still receives.
     Mute,
-    /// One machine hears nobody, everybody hears it.
+    /// A machine's incoming packets are lost. It still sends.
     Deaf,
-    /// The smaller part cannot hear the larger one: 2/1, 3/1, 3/2.
+    /// A partition into a majority and a minority: 2/1, 3/1, 3/2.
     Split,
-    /// No part is a majority: 1/1/1, 2/2, 2/2/1.
+    /// A partition without a majority: 1/1/1, 2/2, 2/2/1.
     Shatter,
-    /// A node leaves in good order and comes back.
+    /// A node leaves gracefully and rejoins.
     Leave,
-    /// One after the other leaves and comes back.
+    /// A rolling restart: each node in turn leaves and rejoins.
     Rolling,
-    /// A new node joins; when all are there, one leaves.
+    /// A new node joins. If no spare node is left, one leaves instead.
     Join,
     /// A node is killed while a new one joins.
     KillAtJoin,
@@ -62,7 +64,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// Those that cost one node at a time.
+    /// The faults that take out at most one node at a time.
     pub(crate) const SINGLE: [Self; 16] = [
         Self::Kill,
         Self::Restart,
@@ -81,7 +83,7 @@ impl Fault {
         Self::KillAtJoin,
         Self::KillActors,
     ];
-    /// Those that can cost two.
+    /// The faults that can take out two nodes.
     pub(crate) const DOUBLE: [Self; 4] = [
         Self::KillTwo,
         Self::FreezeAndKill,
@@ -89,10 +91,10 @@ impl Fault {
         Self::Spreading,
     ];
 
-    /// How many nodes may lose what they hold.
+    /// How many nodes may lose their data.
     pub(crate) fn costs(self, nodes: usize) -> usize {
         match self {
-            // Of three, the two that are left cannot vote one of them out.
+            // With three nodes, the remaining two cannot evict one of themselves.
             Self::Spreading => nodes.min(4) - 2,
             Self::KillTwo | Self::FreezeAndKill => 2,
             Self::Split => (nodes - 1) / 2,
@@ -113,7 +115,7 @@ impl Fault {
         }
     }
 
-    /// Does it, and undoes it. Then all nodes run, and nothing is cut.
+    /// Injects the fault and undoes it. Afterwards all nodes run, and the network is intact.
     pub(crate) fn apply(self, fleet: &Fleet, dice: &mut Dice) -> Result<(), String> {
         let mut names = fleet.running();
         shuffle(&mut names, dice);

@@ -1,5 +1,5 @@
-//! The nodes under test, each on a machine of its own, and all that can be done to them. Nothing here waits for
-//! ever, and what a cluster does not do in time is a finding, not a panic.
+//! The nodes under test, each on its own machine, and the operations on them. Every wait has a
+//! timeout. A cluster that is too slow yields a finding, not a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -16,25 +16,25 @@ use crate::support::namespaces::Namespaces;
 use crate::support::node::{Spec, View, lock};
 use crate::support::sandbox::Sandbox;
 
-/// How long a shell may take that is asked in passing.
+/// The timeout of a quick query to a node's shell.
 const GLANCE: Duration = Duration::from_millis(500);
-/// How often is looked.
+/// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// A request at a node waits that long for a failover.
+/// How long a request waits at a node for a failover.
 const CALL_TIMEOUT_MS: &str = "4000";
-/// The library's default, at which nodes expect each other.
+/// The library's default port, on which nodes expect each other.
 const PORT: u16 = 21_500;
 
 /// How the nodes are started.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// Nodes of the first hour.
+    /// The initial number of nodes.
     pub(crate) nodes: usize,
     /// Nodes that can join later.
     pub(crate) spares: usize,
     /// Backups of each player.
     pub(crate) backups: usize,
-    /// How long the cluster may take to heal, on a busy machine.
+    /// How long the cluster may take to recover, on a busy machine.
     pub(crate) patience: Duration,
     /// A deliberate defect.
     pub(crate) defect: Option<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Fleet {
     machines: Namespaces,
     nodes: Mutex<BTreeMap<String, Arc<Process>>>,
     frozen: Mutex<BTreeSet<String>>,
-    /// Machines without a cable, and directions that are broken.
+    /// The unplugged machines. `broken` holds the blocked directions.
     unplugged: Mutex<BTreeSet<String>>,
     broken: Mutex<BTreeSet<(String, String)>>,
     lives: AtomicUsize,
@@ -56,10 +56,10 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// The machines, without nodes.
+    /// Creates the machines, without nodes.
     ///
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit network namespaces.
     pub(crate) fn new(plan: &Plan) -> Result<Self, String> {
         let names = names(plan.nodes + plan.spares);
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -77,11 +77,11 @@ impl Fleet {
         })
     }
 
-    /// Starts the nodes of the first hour, and joins them.
+    /// Starts the initial nodes, and joins them.
     pub(crate) fn boot(&self) -> Result<(), String> {
         let names = names(self.plan.nodes);
         names.iter().for_each(|name| self.start(name));
-        // If the first one did not listen yet, the others would form a cluster without it.
+        // If the first node were not listening yet, the others would form a cluster without it.
         let first = self.node(&names[0])?;
         self.within("the first node runs", || {
             first.view_within(GLANCE).is_some()
@@ -92,12 +92,12 @@ impl Fleet {
         self.wait_serving()
     }
 
-    /// Time on the run's clock.
+    /// The time since the start of the run.
     pub(crate) fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// Takes note of what was done.
+    /// Records an event.
     pub(crate) fn note(&self, what: impl Into<String>) {
         let what = what.into();
         if std::env::var_os("CHAOS_TALK").is_some() {
@@ -106,7 +106,7 @@ impl Fleet {
         lock(&self.events).push((self.now(), what));
     }
 
-    /// What was done, and when.
+    /// The recorded events, with their times.
     pub(crate) fn events(&self) -> Vec<(Duration, String)> {
         lock(&self.events).clone()
     }
@@ -120,17 +120,17 @@ impl Fleet {
         })
     }
 
-    /// Those that run, frozen ones too.
+    /// The running nodes, including frozen ones.
     pub(crate) fn nodes(&self) -> Vec<Arc<Process>> {
         lock(&self.nodes).values().cloned().collect()
     }
 
-    /// The names of those that run.
+    /// The names of the running nodes.
     pub(crate) fn running(&self) -> Vec<String> {
         lock(&self.nodes).keys().cloned().collect()
     }
 
-    /// The names of those that do not.
+    /// The names of the nodes that are not running.
     pub(crate) fn idle(&self) -> Vec<String> {
         let running = self.running();
         let mut idle = names(self.plan.nodes + self.plan.spares);
@@ -149,7 +149,7 @@ impl Fleet {
             .option("--call-timeout", CALL_TIMEOUT_MS)
             .option("--backups", &self.plan.backups.to_string());
         spec.options.push("--concurrent".to_owned());
-        // With and without a witness of its end, in turn.
+        // Alternate between starts with and without a guardian.
         if self.lives.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
             spec.options.push("--no-guardian".to_owned());
         }
@@ -162,7 +162,7 @@ impl Fleet {
         lock(&self.nodes).insert(name.to_owned(), node);
     }
 
-    /// Joins a node to whoever else runs.
+    /// Joins a node to the other running nodes.
     pub(crate) fn connect(&self, name: &str) -> Result<(), String> {
         let node = self.node(name)?;
         let others: Vec<String> = self.running().into_iter().filter(|o| o != name).collect();
@@ -173,7 +173,7 @@ impl Fleet {
                 said = node.ask(&peer).unwrap_or_default().join(" ");
                 said == "true"
             });
-            // It may have been found by the others meanwhile.
+            // The others may have discovered the node meanwhile.
             joined
                 || node
                     .view_within(GLANCE)
@@ -191,7 +191,7 @@ impl Fleet {
         }
     }
 
-    /// Has a node leave in good order.
+    /// Makes a node leave gracefully.
     pub(crate) fn leave(&self, name: &str) -> Result<(), String> {
         let node = self.node(name)?;
         lock(&self.nodes).remove(name);
@@ -222,21 +222,21 @@ impl Fleet {
         }
     }
 
-    /// Pulls a machine's cable.
+    /// Unplugs a machine from the network.
     pub(crate) fn unplug(&self, name: &str) {
         if lock(&self.unplugged).insert(name.to_owned()) {
             self.machines.cut(name);
         }
     }
 
-    /// Breaks one direction between two machines.
+    /// Blocks one direction between two machines.
     pub(crate) fn silence(&self, from: &str, to: &str) {
         if lock(&self.broken).insert((from.to_owned(), to.to_owned())) {
             self.machines.cut_from(from, to);
         }
     }
 
-    /// Breaks both directions between all machines of different groups.
+    /// Partitions the network: blocks both directions between all machines of different groups.
     pub(crate) fn split(&self, groups: &[Vec<String>]) {
         for (i, group) in groups.iter().enumerate() {
             for (one, other) in group
@@ -249,7 +249,7 @@ impl Fleet {
         }
     }
 
-    /// Undoes all that can be undone.
+    /// Heals all partitions, and resumes all frozen nodes.
     pub(crate) fn heal(&self) {
         let unplugged = std::mem::take(&mut *lock(&self.unplugged));
         unplugged.iter().for_each(|name| self.machines.heal(name));
@@ -261,7 +261,7 @@ impl Fleet {
         frozen.iter().for_each(|name| self.thaw(name));
     }
 
-    /// Kills the actors of some players where they live.
+    /// Kills the actors of some players on that node.
     pub(crate) fn kill_actors(&self, name: &str) {
         let Ok(node) = self.node(name) else { return };
         let players = node.ask_within("local_players", GLANCE).unwrap_or_default();
@@ -272,12 +272,12 @@ impl Fleet {
         }
     }
 
-    /// Waits until all that run serve as one cluster, their copies in place.
+    /// Waits until all running nodes serve as one cluster, with their copies in place.
     pub(crate) fn wait_serving(&self) -> Result<(), String> {
         self.wait_members(&self.running())
     }
 
-    /// Waits until these serve, and are the members of their cluster.
+    /// Waits until these nodes serve, and are the only members of their cluster.
     pub(crate) fn wait_members(&self, names: &[String]) -> Result<(), String> {
         let mut last = String::new();
         self.within(
@@ -299,7 +299,7 @@ impl Fleet {
         .map_err(|failure| format!("{failure}; at last: {last}"))
     }
 
-    /// Waits until `condition` holds; the failure says what never came.
+    /// Waits until `condition` holds. On a timeout, the error names `what`.
     fn within(&self, what: &str, mut condition: impl FnMut() -> bool) -> Result<(), String> {
         let patience = self.plan.patience;
         let deadline = Instant::now() + patience;

@@ -1,4 +1,4 @@
-//! What the clients were told: every call, with its times on one clock, and the judgement of them.
+//! The history that the clients observed, with all times on one clock, and the checks of it.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::linear::{self, Answered, Lost, Unknown};
 
-/// How many sums are tried.
+/// The limit of the subset-sum search, in steps.
 const SUMS_MAX: u32 = 1_000_000;
 /// How many calls around a contradiction are shown.
 const SHOWN: usize = 12;
@@ -15,24 +15,25 @@ const SHOWN: usize = 12;
 pub(crate) enum Outcome {
     /// The player's total afterwards.
     Total(i64),
-    /// By every node that was asked: it did not happen.
+    /// Every node that was asked refused the call: it took no effect.
     Refused,
-    /// It happened, or not, or will.
+    /// The call may have taken effect, may do so later, or never.
     Unknown,
 }
 
-/// One call of one client; tried at several nodes, under one id.
+/// One call of one client, possibly retried on several nodes under one id.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
-    /// The request's id; none if it was a read.
+    /// The request's id. None for a read.
     pub(crate) id: Option<u64>,
     pub(crate) client: usize,
     pub(crate) player: String,
-    /// What a reward adds. Amounts differ, and so do their sums: a total tells what it is made of.
+    /// What a reward adds. The amounts and their sums are distinct, so a total identifies its
+    /// rewards.
     pub(crate) amount: i64,
     pub(crate) invoked: Duration,
     pub(crate) returned: Duration,
-    /// From when on no copy of it can be carried out any more.
+    /// The time after which no copy of the call can be executed.
     pub(crate) settled: Duration,
     /// The nodes that were asked, and what each answered.
     pub(crate) tries: Vec<(String, String)>,
@@ -63,18 +64,19 @@ impl fmt::Display for Call {
     }
 }
 
-/// A time in which players may have been lost, since the nodes said so.
+/// An interval in which players may have been lost, as the nodes reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loss {
     pub(crate) from: Duration,
     pub(crate) until: Duration,
 }
 
-/// Judges all calls, player by player: none if they are linearizable, or a text that shows why not.
+/// Checks the calls of each player for linearizability. Returns None if they pass, or else an
+/// explanation.
 pub(crate) fn judge(calls: &[Call], losses: &[Loss]) -> Option<String> {
     let mut players: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
     for call in calls {
-        // What was refused never happened.
+        // A refused call never took effect.
         if call.outcome != Outcome::Refused {
             players.entry(&call.player).or_default().push(call);
         }
@@ -120,7 +122,7 @@ fn judge_player(player: &str, mut calls: Vec<&Call>, losses: &[Loss]) -> Option<
     let from = stuck.saturating_sub(SHOWN);
     for (i, call) in calls.iter().enumerate().skip(from).take(2 * SHOWN) {
         let mark = if i == stuck { ">>" } else { "  " };
-        // A text never fails to grow.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{mark} {call}");
     }
     let unknown = calls.iter().filter(|c| c.outcome == Outcome::Unknown);
@@ -146,7 +148,7 @@ fn answered(call: &Call) -> Option<Answered> {
     })
 }
 
-/// A read without an answer tells nothing.
+/// An unanswered read constrains nothing.
 fn unknown(call: &Call) -> Option<Unknown> {
     let is_unknown = call.outcome == Outcome::Unknown && call.amount > 0;
     is_unknown.then(|| Unknown {
@@ -155,7 +157,8 @@ fn unknown(call: &Call) -> Option<Unknown> {
     })
 }
 
-/// With a player its memory of ids is lost: a copy of a call that was still on its way is carried out again.
+/// A lost player also loses its dedup window, so a copy of a call that was still in flight can be
+/// executed again.
 fn again(calls: &[&Call], loss: &Loss) -> Vec<Unknown> {
     let open = calls
         .iter()
@@ -167,8 +170,9 @@ fn again(calls: &[&Call], loss: &Loss) -> Vec<Unknown> {
     .collect()
 }
 
-/// What must hold at rest, without any search: the total of a player is what was acknowledged, plus some of what was
-/// not. The amounts are such that no other set of them has the same sum.
+/// A check of the quiescent cluster that needs no ordering: a player's total is the sum of its
+/// acknowledged rewards, plus some of the unacknowledged ones. No two sets of amounts have the same
+/// sum.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sum {
     acknowledged: i64,

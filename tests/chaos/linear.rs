@@ -1,26 +1,30 @@
-//! Is there one order of all calls to a player that explains every answer and agrees with the clock?
+//! The linearizability checker: is there one order of all calls to a player that explains every
+//! answer and respects real time?
 //!
-//! The search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe ("Testing
-//! for linearizability", 2017), for one player at a time (Horn and Kroening's P-compositionality, 2015): take a call
-//! that began before any other one returned, see whether its answer fits the state, go on, and step back where nothing
-//! fits. A set of calls and the state that they led to is tried once.
+//! This is the search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the
+//! memoization of Lowe ("Testing for linearizability", 2017), for one player at a time (Horn and
+//! Kroening's P-compositionality, 2015). Take a call that began before any remaining call returned,
+//! check that its answer fits the state, continue, and backtrack where nothing fits. Each pair of a
+//! set of calls and its resulting state is tried once.
 //!
 //! ```text
 //!   invoked ──────┬────── returned      takes effect once in between; its total is known
 //!   invoked ──────┬──────────────  …    unknown: takes effect at any time after, or never
 //! ```
 //!
-//! A player is a counter and amounts are positive, which makes the search nearly a walk. An answer says what the total
-//! was before it. If that is more than the total so far, unknown outcomes must make up for the gap, and nobody can tell
-//! whether they took effect any earlier: they are looked for only then. The amounts are random numbers of 40 bits, so
-//! that no two sets of them have one sum. And totals never pass the least one that an answer still needs.
+//! A player is a counter and amounts are positive, so the search rarely backtracks. An answer
+//! implies the total before its call. If that exceeds the current total, calls with unknown
+//! outcomes must fill the gap. They are considered only then, because no observer can tell whether
+//! they took effect earlier. The amounts are random 40-bit numbers, so that no two sets of them
+//! have the same sum. Finally, the total never passes the smallest total that a remaining answer
+//! needs.
 
 use std::collections::HashSet;
 
-/// An answered call. Times are of one clock.
+/// An answered call. All times are from one clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Answered {
-    /// What it added; nothing if it was a read.
+    /// What the call added. Zero for a read.
     pub(crate) amount: i64,
     pub(crate) total: i64,
     pub(crate) invoked: u64,
@@ -34,35 +38,36 @@ pub(crate) struct Unknown {
     pub(crate) invoked: u64,
 }
 
-/// A time in which the player may have been lost, once: it goes on from nothing, or as it had been at some time.
+/// An interval in which the player may have been lost, once. It then restarts from zero or from an
+/// earlier total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lost {
     pub(crate) from: u64,
     pub(crate) until: u64,
 }
 
-/// Why there is no such order.
+/// Why no linearization exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Contradiction {
-    /// Of the best attempt: how many answered calls it could order,
+    /// How many answered calls the best attempt could order.
     pub(crate) ordered: usize,
-    /// the total then,
+    /// The total at the end of that attempt.
     pub(crate) total: i64,
-    /// and the answered call that did not fit.
+    /// The answered call that did not fit there.
     pub(crate) stuck: usize,
-    /// The search was given up.
+    /// The search reached its limit.
     pub(crate) given_up: bool,
 }
 
-/// How many calls are tried until a search counts as hopeless.
+/// The limit of the search, in steps.
 const TRIES_MAX: u64 = 20_000_000;
-/// How many sums are tried to fill one gap.
+/// The limit of the subset-sum search for one gap, in steps.
 const SUMS_MAX: u32 = 100_000;
 
-/// Looks for an order.
+/// Searches for a linearization.
 ///
 /// # Errors
-/// Where the best attempt ended.
+/// There is none. The error says where the best attempt ended.
 pub(crate) fn check(
     answered: &[Answered],
     unknown: &[Unknown],
@@ -77,21 +82,21 @@ enum Event {
     Return(usize),
 }
 
-/// What has to have happened before an answered call, so that its answer fits.
+/// What must have happened before an answered call, so that its answer fits.
 #[derive(Clone, Debug, Default)]
 struct Before {
-    /// Unknown outcomes that took effect.
+    /// The calls with unknown outcomes that took effect.
     applied: Vec<usize>,
     lost: Option<usize>,
 }
 
-/// An answered call that was put next, and how to step back from it.
+/// A linearized call, and the state needed to backtrack from it.
 struct Step {
     call: usize,
     total: i64,
     latest: u64,
     before: Before,
-    /// What else could have happened before it.
+    /// The untried alternatives to `before`.
     others: Vec<Before>,
 }
 
@@ -100,19 +105,20 @@ struct Search<'a> {
     unknown: &'a [Unknown],
     lost: &'a [Lost],
     events: Vec<Event>,
-    /// The events that are left, a doubly linked list: number `events.len()` is both ends.
+    /// The remaining events, as a doubly linked list. Index `events.len()` is the sentinel at both
+    /// ends.
     next: Vec<usize>,
     prev: Vec<usize>,
     call_at: Vec<usize>,
     return_at: Vec<usize>,
-    /// The answered calls by the totals that they need, and the first of those that is left.
+    /// The answered calls, sorted by the total that each needs. `least` is the first remaining one.
     needs: Vec<(i64, usize)>,
     rank: Vec<usize>,
     least: usize,
     used: Vec<bool>,
     applied: Vec<bool>,
     happened: Vec<bool>,
-    /// The total so far, the latest invocation, and the set of all that took effect.
+    /// The current total, the latest invocation, and a hash of all that has taken effect.
     total: i64,
     latest: u64,
     set: u128,
@@ -127,7 +133,7 @@ impl<'a> Search<'a> {
             events.push((call.invoked, false, Event::Call(i)));
             events.push((call.returned, true, Event::Return(i)));
         }
-        // At the same time they overlap: calls first.
+        // Calls with equal times overlap, so invocations sort before returns.
         events.sort_by_key(|(at, returns, _)| (*at, *returns));
         let events: Vec<Event> = events.into_iter().map(|(.., event)| event).collect();
         let (mut call_at, mut return_at) = (vec![0; answered.len()], vec![0; answered.len()]);
@@ -181,7 +187,7 @@ impl<'a> Search<'a> {
             if self.order.len() == self.answered.len() {
                 return Ok(());
             }
-            // Nobody may need a total that will never come again.
+            // Prune if a remaining call needs a total that cannot recur.
             let stuck = match self.events.get(at) {
                 _ if let Some(i) = self.passed_over() => i,
                 Some(Event::Call(i)) => {
@@ -193,7 +199,7 @@ impl<'a> Search<'a> {
                     };
                     continue;
                 }
-                // It had to take effect before it returned.
+                // The call had to take effect before it returned.
                 Some(Event::Return(i)) => *i,
                 None => best.stuck,
             };
@@ -218,11 +224,11 @@ impl<'a> Search<'a> {
         (self.lost.is_empty() && need < self.total).then_some(i)
     }
 
-    /// What can have happened before this call, so that it can be next.
+    /// The alternatives for what happened before this call, if it is linearized next.
     fn options(&self, i: usize) -> Vec<Before> {
         let call = self.answered[i];
         let need = call.total - call.amount;
-        // Without losses the totals grow: no answer that is left needs less than the next one.
+        // Without losses the total only grows, so the next call must need the smallest total.
         if self.lost.is_empty() && self.needs.get(self.least).is_some_and(|(n, _)| *n < need) {
             return Vec::new();
         }
@@ -232,7 +238,7 @@ impl<'a> Search<'a> {
             lost: None,
         }));
         for (number, lost) in self.lost.iter().enumerate() {
-            // Not once it was over, and not before it began.
+            // A loss takes effect only within its interval.
             if self.happened[number] || self.latest > lost.until || self.deadline() < lost.from {
                 continue;
             }
@@ -251,7 +257,8 @@ impl<'a> Search<'a> {
         options
     }
 
-    /// When the first call that is left returned: what takes effect next began before that.
+    /// The earliest return among the remaining calls. Whatever takes effect next was invoked before
+    /// it.
     fn deadline(&self) -> u64 {
         let mut at = self.next[self.events.len()];
         while let Some(Event::Call(_)) = self.events.get(at) {
@@ -263,7 +270,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The unknown outcomes that make up for a gap.
+    /// The calls with unknown outcomes whose amounts fill a gap.
     fn fill(&self, gap: i64) -> Option<Vec<usize>> {
         if gap <= 0 {
             return (gap == 0).then(Vec::new);
@@ -279,7 +286,8 @@ impl<'a> Search<'a> {
         subset(gap, &left, &mut SUMS_MAX.clone())
     }
 
-    /// Puts a call next, in the first of these ways that was not tried before.
+    /// Linearizes a call next, with the first of these alternatives that leads to an unvisited
+    /// state.
     fn advance(&mut self, call: usize, mut others: Vec<Before>) -> bool {
         while let Some(before) = others.pop() {
             let (total, latest) = (self.total, self.latest);
@@ -304,7 +312,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    /// Takes the last call back. None if there is none; then the call, if it cannot be next in another way either.
+    /// Backtracks from the last call. Returns None if there is no such call, `Some(None)` if
+    /// another alternative for it fits, and otherwise the call.
     fn step_back(&mut self) -> Option<Option<usize>> {
         let step = self.order.pop()?;
         self.put_back(step.call);
@@ -353,14 +362,15 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Numbers that have that sum, each used once. All are positive, and sorted.
+/// Subset sum: finds numbers that add up to `sum`, each used once. The numbers must be positive and
+/// sorted.
 pub(crate) fn subset(sum: i64, numbers: &[(i64, usize)], tries: &mut u32) -> Option<Vec<usize>> {
     if sum == 0 {
         return Some(Vec::new());
     }
     *tries = tries.checked_sub(1)?;
     let ((last, i), rest) = numbers.split_last()?;
-    // Even the least is too much, or all are too little.
+    // Even the smallest number is too large, or all together are too small.
     if sum < numbers[0].0 || numbers.iter().map(|(number, _)| number).sum::<i64>() < sum {
         return None;
     }
@@ -371,7 +381,8 @@ pub(crate) fn subset(sum: i64, numbers: &[(i64, usize)], tries: &mut u32) -> Opt
     subset(sum, rest, tries)
 }
 
-/// A random number for each thing that can take effect, always the same: a set of them is the xor of theirs.
+/// A fixed pseudo-random number for each thing that can take effect. The hash of a set is the xor
+/// of its numbers (Zobrist hashing).
 fn mark(kind: u64, i: usize) -> u128 {
     let mix = |mut x: u64| {
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

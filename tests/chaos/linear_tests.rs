@@ -1,4 +1,4 @@
-//! Histories that are right, and histories that are wrong, each in its own way.
+//! Tests of the linearizability checker, with valid histories and each kind of invalid one.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,7 @@ fn an_unknown_outcome_may_show_late_or_never() {
 #[test]
 fn a_stale_read_is_found() {
     assert_eq!(stuck(&[reward(5, 5, 0, 1), read(0, 2, 3)], &[], &[]), 1);
-    // Also when it is the later of two reads, of which the first saw a reward that is still under way.
+    // Also if an earlier read has seen a reward that is still in progress.
     let reads = [reward(5, 5, 0, 9), read(5, 1, 2), read(0, 3, 4)];
     assert_eq!(stuck(&reads, &[], &[]), 2);
 }
@@ -79,7 +79,7 @@ fn a_reward_given_twice_is_found() {
 fn a_read_from_the_future_is_found() {
     assert_eq!(stuck(&[read(5, 0, 1), reward(5, 5, 2, 3)], &[], &[]), 0);
     assert_eq!(stuck(&[read(5, 0, 1)], &[unknown(5, 2)], &[]), 0);
-    // What it saw began in time, but not before another one that did not see it.
+    // The reward was invoked in time for the first read, but the second read does not see it.
     let both = [read(5, 0, 9), read(0, 10, 11)];
     assert_eq!(stuck(&both, &[unknown(5, 8)], &[]), 0);
 }
@@ -96,7 +96,7 @@ fn a_loss_that_was_said_excuses_what_it_can_explain() {
     let calls = [reward(5, 5, 0, 1), reward(2, 7, 2, 3), reward(1, 1, 20, 21)];
     assert_eq!(stuck(&calls, &[], &[]), 2);
     check(&calls, &[], &lost(10, 15)).expect("lost between the second and the third");
-    // One that was over before the second, or came after the third, explains nothing.
+    // A loss that ended before the second call, or began after the third, explains nothing.
     assert_eq!(stuck(&calls, &[], &lost(1, 1)), 2);
     assert_eq!(stuck(&calls, &[], &lost(22, 30)), 2);
     let mut older = calls;
@@ -107,7 +107,7 @@ fn a_loss_that_was_said_excuses_what_it_can_explain() {
     check(&older, &[unknown(6, 4)], &lost(10, 15)).expect("a new beginning");
 }
 
-/// Clients side by side, whose every tenth outcome is unknown; the amounts differ.
+/// A history of concurrent calls with distinct amounts. Every tenth outcome is unknown.
 fn long(calls: u64) -> (Vec<Answered>, Vec<Unknown>) {
     let mut dice = Dice::new(calls);
     let mut total = 0;
@@ -132,7 +132,7 @@ fn thousands_of_calls_are_judged_in_seconds_be_they_right_or_wrong() {
     let start = Instant::now();
     let (mut answered, unknown) = long(5_000);
     check(&answered, &unknown, &[]).expect("made to be right");
-    // The last answer misses something, and so does a read of long ago.
+    // Corrupt the last answer, and then an early read as well.
     for wrong in [4_499, 2_249] {
         answered[wrong].total -= 1;
         let contradiction = check(&answered, &unknown, &[]).expect_err("made to be wrong");

@@ -1,12 +1,16 @@
-//! Real processes under real faults, judged by what their clients were told.
+//! Chaos tests: fault injection on real processes, with a linearizability check of the clients'
+//! history.
 //!
-//! Nodes of the built program run as separate hosts; concurrent clients call through all of them and ask again
-//! elsewhere, under the same id, where no answer comes; processes are killed, frozen, cut off, leave and join, as a
-//! seed says. Every answer of every player must fit one order that agrees with the clock (see `linear`).
+//! Nodes of the built binary run as separate hosts. Concurrent clients call through all of them,
+//! and retry an unanswered call on another node under the same id. A seed decides which processes
+//! are killed, frozen or partitioned, and which leave and join. The history of every player must be
+//! linearizable (see `linear`).
 //!
 //! ```text
-//!   TEST_DEPTH=merge cargo test --test all chaos::                             five minutes, and the planted defects
-//!   TEST_DEPTH=nightly cargo test --test all chaos::whatever -- --nocapture    an hour; a failure prints its seed
+//!   # five minutes, and the planted defects
+//!   TEST_DEPTH=merge cargo test --test all chaos::
+//!   # an hour; a failure prints its seed
+//!   TEST_DEPTH=nightly cargo test --test all chaos::whatever -- --nocapture
 //! ```
 
 mod clients;
@@ -27,7 +31,7 @@ use faults::Fault;
 use fleet::Plan;
 use run::{Report, Setup};
 
-/// How long one run takes at most.
+/// The maximum length of one run.
 const RUN_SECONDS: u64 = 60;
 
 /// The kinds of runs, by name.
@@ -37,7 +41,7 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
     let singles = Fault::SINGLE.to_vec();
     let all = [&Fault::SINGLE[..], &Fault::DOUBLE[..]].concat();
     let (name, nodes, backups, faults, may_lose) = match name {
-        // One backup, and one loss at a time: nothing may be lost.
+        // One backup, and one node lost at a time: no data may be lost.
         "three" => (
             "three",
             3,
@@ -45,9 +49,9 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
             [&singles[..], &[Fault::Split]].concat(),
             false,
         ),
-        // Two backups, up to two losses at a time: nothing may be lost.
+        // Two backups, up to two nodes lost at a time: no data may be lost.
         "five" => ("five", 5, 2, all, false),
-        // One backup, two losses: lost is only what the nodes say may be.
+        // One backup, two nodes lost: data may be lost only if the nodes report a possible loss.
         "double" => ("double", 5, 1, all, true),
         other => panic!("no run is called '{other}'; there are {RUNS:?}"),
     };
@@ -70,17 +74,17 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
 }
 
 impl Setup {
-    /// The same with a deliberate defect, until that shows.
+    /// Injects a deliberate defect. The run ends as soon as the defect is detected.
     fn plant(mut self, defect: &str) -> Self {
         self.plan.defect = Some(defect.to_owned());
-        // What is broken need not heal.
+        // A defective cluster may never recover.
         self.plan.patience = Duration::from_secs(10);
         self.impatient = true;
         self
     }
 }
 
-/// The report of a run. None if there can be no machines.
+/// The report of a run. None if network namespaces are unavailable.
 fn machines(ran: Result<Report, String>) -> Option<Report> {
     ran.inspect_err(|reason| skipped("network namespaces, which need root", reason))
         .ok()
@@ -94,7 +98,7 @@ fn seed() -> u64 {
     std::env::var("CHAOS_SEED").map_or(random, |seed| seed.parse().expect("a number"))
 }
 
-/// `CHAOS_SEED`, `CHAOS_RUN` and `CHAOS_DEFECT` ask for a run again.
+/// `CHAOS_SEED`, `CHAOS_RUN` and `CHAOS_DEFECT` reproduce a run.
 #[test]
 fn whatever_happens_no_answer_contradicts_another() {
     let name = std::env::var("CHAOS_RUN").ok();
@@ -102,7 +106,7 @@ fn whatever_happens_no_answer_contradicts_another() {
     runs(Duration::from_secs(seconds), RUN_SECONDS, name.as_deref());
 }
 
-/// Runs of all kinds, or of one, in turn.
+/// Cycles through all kinds of runs, or repeats one kind.
 fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
     let start = Instant::now();
     let first = seed();
@@ -125,15 +129,16 @@ fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
     }
 }
 
-/// What proves that the judgement can fail: nodes with a deliberate defect, which only builds with debug assertions
-/// can have.
+/// Proves that the checker can fail, by running nodes with a deliberate defect. Only builds with
+/// debug assertions support such defects.
 #[cfg(debug_assertions)]
 mod planted {
     use super::*;
 
-    /// Long enough for every one of these, many times over; a run ends when something shows.
+    /// Many times what any of these defects needs. A run ends at its first finding.
     const SECONDS: u64 = 40;
-    /// How many seeds are tried. A broken cluster may also just get stuck, which ends a run and proves nothing.
+    /// How many seeds are tried. A defective cluster may also just get stuck, which ends a run and
+    /// proves nothing.
     const SEEDS: u64 = 6;
 
     #[track_caller]
@@ -167,7 +172,7 @@ mod planted {
         panic!("{defect} shows with none of {SEEDS} seeds\n{last}");
     }
 
-    /// That it is slow, or lost too many, proves nothing.
+    /// A slow cluster, or one that lost too many nodes, does not prove the defect.
     fn is_proof(finding: &str) -> bool {
         let weak = ["not within", "at rest, ", "no more was lost"];
         !weak.iter().any(|weak| finding.starts_with(weak))

@@ -1,5 +1,5 @@
-//! One node as a process on a machine of its own. Its shell carries lines out side by side: every question has its
-//! own number, its answer may come late, and who asked may have gone on meanwhile.
+//! One node as a process on its own machine. Its shell executes lines concurrently: each request
+//! has a number, and its reply may arrive after the caller has moved on.
 
 use std::collections::HashMap;
 use std::fs::OpenOptions;
@@ -17,10 +17,10 @@ use crate::support::PATIENCE;
 use crate::support::node::{Spec, View, lock};
 use crate::support::sandbox::{Killed, Sandbox};
 
-/// What came of a question.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
-    /// What the one who asked calls it.
+    /// The caller's tag for the request.
     pub(crate) tag: usize,
     /// None if the process ended first.
     pub(crate) lines: Option<Vec<String>>,
@@ -35,7 +35,7 @@ struct Open {
     questions: HashMap<u64, (usize, Sender<Reply>)>,
 }
 
-/// A running node. Dropped, its process is killed.
+/// A running node. Dropping it kills its process.
 pub(crate) struct Process {
     pub(crate) spec: Spec,
     pid: u32,
@@ -45,7 +45,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts the program, with a deliberate defect if one is named.
+    /// Starts the binary, with a deliberate defect if one is named.
     pub(crate) fn start(sandbox: &Sandbox, spec: Spec, defect: Option<&str>) -> Self {
         let log = OpenOptions::new()
             .create(true)
@@ -54,7 +54,7 @@ impl Process {
             .expect("a log file");
         let mut command = spec.command(sandbox);
         if let Some(defect) = defect {
-            // A disk would bring back what the defect has lost.
+            // A disk would restore what the defect has lost.
             command.env("STATEKEEPER_DEFECT", defect).arg("--no-disk");
         }
         let mut child = command
@@ -80,7 +80,7 @@ impl Process {
         self.spec.short()
     }
 
-    /// Tells one life of a name from another.
+    /// Distinguishes the processes that have run under one name.
     pub(crate) fn pid(&self) -> u32 {
         self.pid
     }
@@ -89,14 +89,15 @@ impl Process {
         lock(&self.waiting).ended
     }
 
-    /// Asks; the reply, of whatever kind, goes to `to`, once.
+    /// Sends a request. Exactly one reply, of whatever kind, goes to `to`.
     pub(crate) fn send(&self, line: &str, tag: usize, to: &Sender<Reply>) {
-        // Numbers are those of the lines: none must overtake another one.
+        // Requests are numbered by input line, so they must be written in the order of their
+        // numbers.
         let mut stdin = lock(&self.stdin);
         {
             let mut open = lock(&self.waiting);
             if open.ended {
-                // Nobody may wait for it any more.
+                // The caller may have stopped waiting.
                 let _ = to.send(Reply { tag, lines: None });
                 return;
             }
@@ -105,19 +106,19 @@ impl Process {
             open.questions.insert(number, (tag, to.clone()));
         }
         if let Some(stdin) = stdin.as_mut() {
-            // If nobody reads any more, the end of the output will tell.
+            // If the process has exited, the end of its output reports that.
             let _ = stdin.write_all(format!("{line}\n").as_bytes());
         }
     }
 
-    /// Asks, and waits a while for the lines of the answer.
+    /// Sends a request, and waits for the lines of the reply, with a timeout.
     pub(crate) fn ask_within(&self, line: &str, patience: Duration) -> Option<Vec<String>> {
         let (to, replies) = channel();
         self.send(line, 0, &to);
         replies.recv_timeout(patience).ok()?.lines
     }
 
-    /// Asks, and waits for the lines of the answer; none if the process ended.
+    /// Sends a request, and waits for the lines of the reply. None if the process has exited.
     pub(crate) fn ask(&self, line: &str) -> Option<Vec<String>> {
         self.ask_within(line, PATIENCE)
     }
@@ -129,29 +130,29 @@ impl Process {
 
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.pid).expect("a process number"));
-        // The process is ours and not waited for yet: the number is still its own.
+        // The child has not been reaped, so its pid cannot have been reused.
         signal::kill(pid, signal).expect("a signal to a child");
     }
 
-    /// Kills the process, without any warning, and waits for its end.
+    /// Kills the process with SIGKILL, and waits for its exit.
     pub(crate) fn kill9(&self) {
         let mut child = lock(&self.child);
         let killed = child.0.kill().and_then(|()| child.0.wait());
         killed.expect("a child to kill");
     }
 
-    /// Whether the process ended in good order; none while it runs.
+    /// Whether the process exited successfully. None while it runs.
     pub(crate) fn ended_with(&self) -> Option<bool> {
         let status = lock(&self.child).0.try_wait().expect("its status");
         status.map(|status| status.success())
     }
 }
 
-/// Gives each answer to who asked, and the end to all who wait then.
+/// Routes each reply to its caller. At the end of the output, notifies all callers that still wait.
 fn read_answers(stdout: ChildStdout, waiting: &Mutex<Open>) {
     let mut begun: HashMap<u64, Vec<String>> = HashMap::new();
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-        // "17- one line", "17: the last one". What has no number is the farewell.
+        // The format is "17- one line", "17: the last one". Only the exit message has no number.
         let digits = line.find(|c: char| !c.is_ascii_digit()).unwrap_or(0);
         let Ok(number) = line[..digits].parse::<u64>() else {
             continue;

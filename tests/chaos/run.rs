@@ -1,9 +1,9 @@
-//! One run: a cluster, clients, faults from a seed, and the judgement.
+//! One chaos run: a cluster, clients, faults from a seed, and the checks of the result.
 //!
 //! ```text
 //!   seed ─► faults ─────► Fleet: processes on machines of their own
 //!      └──► clients ───────┘ ▲
-//!              │     witness ┘      calls, sights, logs ─► judgement ─► Report
+//!              │    observer ┘      calls, observations, logs ─► checks ─► Report
 //!              └────────┴──────────────────▲
 //! ```
 
@@ -21,45 +21,45 @@ use super::history::{self, Call, Loss, Outcome};
 use super::witness::Witness;
 use crate::support::dice::Dice;
 
-/// Between two faults, in milliseconds: time for calls on a cluster that is whole.
+/// The pause between two faults, in milliseconds: time for calls on a healthy cluster.
 const CALM_MS: (u64, u64) = (600, 1_500);
 
-/// What shall be run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
-    /// Its name in reports.
+    /// The name of the run in reports.
     pub(crate) name: &'static str,
     pub(crate) seed: u64,
     pub(crate) plan: Plan,
     pub(crate) clients: usize,
-    /// No new fault after that long.
+    /// No new fault begins after this time.
     pub(crate) length: Duration,
-    /// What may happen.
+    /// The faults to choose from.
     pub(crate) faults: Vec<Fault>,
-    /// More may be lost at once than there are backups, as long as the nodes say so.
+    /// More nodes may be lost at once than the backups cover, provided that the nodes report it.
     pub(crate) may_lose: bool,
-    /// Judge after every fault, and end with the first contradiction.
+    /// Check the history after every fault, and stop at the first contradiction.
     pub(crate) impatient: bool,
 }
 
-/// What came of it.
+/// The result of a run.
 pub(crate) struct Report {
     setup: Setup,
     events: Vec<(Duration, String)>,
     calls: Vec<Call>,
     sights: (usize, usize),
     losses: Vec<Loss>,
-    /// Empty if all is well.
+    /// The violations. Empty if the run passed.
     pub(crate) findings: Vec<String>,
     /// Where the logs of the nodes were kept.
     kept: Option<PathBuf>,
 }
 
 impl Setup {
-    /// Runs it.
+    /// Executes the run.
     ///
     /// # Errors
-    /// Where there can be no machines: the reason.
+    /// Network namespaces are unavailable. The error gives the reason.
     pub(crate) fn run(self) -> Result<Report, String> {
         let fleet = Fleet::new(&self.plan)?;
         let clients = Clients::new(&fleet);
@@ -73,7 +73,8 @@ impl Setup {
             let stop = AtomicBool::new(false);
             let (fleet, clients, witness, stop) = (&fleet, &clients, &mut witness, &stop);
             thread::scope(|scope| {
-                // Also when a fault cannot be made: the scope waits for the clients.
+                // Stop the clients also if a fault cannot be injected, because the scope waits for
+                // them.
                 let _ending = Ending(clients, stop);
                 for client in 0..self.clients {
                     let dice = Dice::new(dice.roll());
@@ -116,7 +117,8 @@ impl Setup {
         Ok(report)
     }
 
-    /// One fault after the other. Each is repaired, and the cluster whole, before the next one.
+    /// Injects one fault at a time. Each is undone, and the cluster has recovered, before the next
+    /// one.
     fn disturb(
         &self,
         fleet: &Fleet,
@@ -150,7 +152,7 @@ impl Setup {
     }
 }
 
-/// Dropped, it sends the clients and the witness home.
+/// Stops the clients and the observer when dropped.
 struct Ending<'a>(&'a Clients<'a>, &'a AtomicBool);
 
 impl Drop for Ending<'_> {
@@ -160,7 +162,8 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Reads every player at rest, at every node; the reads are calls like any other.
+/// Reads every player through every node of the quiescent cluster, and adds the reads to the
+/// history.
 fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Result<(), String> {
     for (player, sum) in history::sums(calls) {
         for node in fleet.nodes() {
@@ -190,7 +193,8 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
     Ok(())
 }
 
-/// How often the nodes have logged a possible loss. A look at `view` could miss it, since it ends when the nodes return with their disks.
+/// How often the nodes have logged a possible loss. Polling `view` could miss one, since the report
+/// ends when the nodes return with their disks.
 fn reported_losses(fleet: &Fleet) -> usize {
     let count = |(_, text): (_, String)| text.matches("possible loss").count();
     fleet.logs().map(count).sum()
@@ -200,9 +204,9 @@ fn calm(dice: &mut Dice) {
     thread::sleep(Duration::from_millis(dice.between(CALM_MS.0, CALM_MS.1)));
 }
 
-/// The first contradiction.
+/// Returns the first contradiction.
 fn judge(calls: &[Call], losses: &[Loss], wrong: &[Wrong]) -> Option<String> {
-    // With a player its memory of ids may be lost.
+    // A lost player may also have lost its dedup window.
     let excused = |wrong: &&Wrong| {
         let meets = |loss: &Loss| wrong.from <= loss.until && loss.from <= wrong.until;
         !losses.iter().any(meets)
@@ -212,7 +216,7 @@ fn judge(calls: &[Call], losses: &[Loss], wrong: &[Wrong]) -> Option<String> {
 }
 
 impl Report {
-    /// Keeps what the nodes logged and all calls.
+    /// Saves the logs of the nodes and the history.
     fn keep(&mut self, fleet: &Fleet) {
         let name = format!("{}-{}", self.setup.name, self.setup.seed);
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
@@ -307,7 +311,7 @@ impl fmt::Display for Report {
 }
 
 impl Setup {
-    /// The command that runs it again.
+    /// The command that reproduces the run.
     fn command(&self) -> String {
         let planted = self.plan.defect.as_ref();
         let planted = planted.map_or(String::new(), |defect| format!("CHAOS_DEFECT={defect} "));

@@ -1,4 +1,5 @@
-//! Looks at the nodes while they are at work: what the clients' answers cannot show.
+//! An observer that polls the running nodes, and checks the invariants that the clients' history
+//! cannot show.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,31 +13,32 @@ use super::process::Process;
 use crate::support::dice::Dice;
 use crate::support::node::{View, short};
 
-/// Between two rounds.
+/// The pause between two polling rounds.
 const PAUSE: Duration = Duration::from_millis(100);
-/// For a node that is frozen.
+/// The timeout of a query, in case the node is frozen.
 const GLANCE: Duration = Duration::from_millis(400);
-/// How many players are looked for in a round.
+/// How many players are located in a round.
 const SOUGHT: usize = 3;
-/// How many findings are kept: the first says it all.
+/// How many findings are kept. The first one usually suffices.
 const FINDINGS_MAX: usize = 20;
 
-/// What was seen.
+/// The observations of one run.
 #[derive(Default)]
 pub(crate) struct Witness {
-    /// Who had a player, by cluster and epoch.
+    /// The owner of each player, by cluster and epoch.
     owners: BTreeMap<(String, u64, String), (String, u32)>,
-    /// How often a player was seen on its node, and with its keepers.
+    /// How often a player was seen on its owner. `placed` counts how often it was located with its
+    /// keepers.
     pub(crate) seen: usize,
     pub(crate) placed: usize,
     /// The lines in which `view` has reported a possible loss.
     pub(crate) losses: BTreeSet<String>,
-    /// What must not be.
+    /// The violations.
     pub(crate) findings: Vec<String>,
 }
 
 impl Witness {
-    /// Looks around until it is told to stop.
+    /// Polls the nodes until `stop` is set.
     pub(crate) fn watch(
         &mut self,
         fleet: &Fleet,
@@ -65,7 +67,7 @@ impl Witness {
         }
     }
 
-    /// No two nodes have one player in one epoch.
+    /// Checks that no two nodes own one player in one epoch.
     fn owners_on(&mut self, fleet: &Fleet, node: &Arc<Process>) {
         let Some(before) = self.view_of(node) else {
             return;
@@ -74,7 +76,7 @@ impl Witness {
         let (Some(players), Some(after)) = (players, self.view_of(node)) else {
             return;
         };
-        // Else its parts may be in another epoch than its view.
+        // Otherwise the node's shards may be in another epoch than its view.
         if before != after || after.state != "serving" {
             return;
         }
@@ -96,7 +98,7 @@ impl Witness {
         }
     }
 
-    /// No player is where its keeper is, and no keeper is named twice.
+    /// Checks that a player's owner is not one of its keepers, and that no keeper is named twice.
     fn place_of(&mut self, fleet: &Fleet, node: &Arc<Process>, player: &str) {
         let lines = node.ask_within(&format!("whereis {player}"), GLANCE);
         let line = lines.unwrap_or_default().join(" ");
@@ -126,14 +128,14 @@ impl Witness {
         Some(View::of(&lines))
     }
 
-    /// What all nodes that run say of losses now.
+    /// Collects the possible losses that the running nodes report now.
     pub(crate) fn look_for_losses(&mut self, fleet: &Fleet) {
         for node in fleet.nodes() {
             self.view_of(&node);
         }
     }
 
-    /// No node ended by itself, none found an invariant broken.
+    /// Checks that no node exited by itself, and that none logged an error or a panic.
     pub(crate) fn read_logs(&mut self, fleet: &Fleet) {
         for node in fleet.nodes() {
             if node.has_ended() {

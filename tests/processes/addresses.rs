@@ -1,4 +1,5 @@
-//! Nodes that are reached elsewhere than they think, and nodes that are lost together.
+//! Addressing and zones: nodes that are reached at another address than they know, and nodes that
+//! fail together.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -13,7 +14,7 @@ use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// Adds a node that others find at a host which only it knows.
+/// Adds a node whose host name no other node can resolve.
 fn add(cluster: &Cluster, machines: &Namespaces, name: &str, list: &str) -> Arc<Node> {
     let data = cluster.sandbox.path(&format!("data-{name}"));
     let spec = Spec::new(&format!("{name}@of-{name}"))
@@ -34,7 +35,7 @@ fn nodes_whose_host_names_nobody_else_knows_are_reached_where_they_were_seen() {
         Err(reason) => return skipped("network namespaces, which need root", &reason),
     };
     let cluster = Cluster::empty(Sandbox::new());
-    // Each newcomer is told one node, and hears of the others from that one.
+    // Each newcomer is given one node, and discovers the others through it.
     let at = |name| format!("{name}@{}", machines.address(name));
     add(&cluster, &machines, "a", &at("b"));
     add(&cluster, &machines, "b", &at("a"));
@@ -47,7 +48,7 @@ fn nodes_whose_host_names_nobody_else_knows_are_reached_where_they_were_seen() {
         let total = cluster.node(name).reward("player1", 1);
         assert_eq!(total, number.to_string());
     }
-    // The others hear of the end of a process at once: its guardian tells them at these addresses.
+    // The others learn of a crash at once, because the guardian notifies them at these addresses.
     cluster.kill9("b");
     cluster.wait_members(&["a", "c", "d"]);
     let told = |name| {
@@ -71,7 +72,7 @@ fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
     }
     cluster.wait_serving();
     assert_eq!(cluster.node("b").reward("player1", 1), "1");
-    // One after the other: in the end, no address is the one that the others were told.
+    // Renumber each machine in turn, until none has the address that the others were given.
     for (number, name) in (1..).zip(names) {
         machines.renumber(name, 10 + number);
         wait_until("the others have noticed it", || {
@@ -82,7 +83,7 @@ fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
         });
         cluster.wait_serving();
         let total = (number + 1).to_string();
-        // Another change of the state can end the first wait, so the node may only now lose its lease.
+        // Another state change can end the first wait, so the node may only now lose its lease.
         let answer = wait_for("the node answers", || {
             let answer = cluster.node(name).reward("player1", 1);
             Some(answer).filter(|it| !it.starts_with("error: suspended"))
@@ -91,7 +92,7 @@ fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
     }
 }
 
-/// Publishes a port: whoever connects there is led to `inside`. Counts the connections.
+/// Publishes a port: forwards each connection to `inside`. Counts the connections.
 fn publish(at: SocketAddr, inside: SocketAddr) -> Arc<AtomicUsize> {
     let listener = TcpListener::bind(at).expect("a free port");
     let count = Arc::new(AtomicUsize::new(0));
@@ -127,7 +128,7 @@ fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
         cluster.wait_serving();
     }
     assert!(connections.load(Ordering::Relaxed) > 0);
-    // The third node was not told that address, and knows it from the others.
+    // The third node was not given that address. It learned it from the others.
     let log = cluster.sandbox.log("c");
     assert!(log.contains(&format!("addr={outside}")));
     assert_eq!(cluster.node("c").reward("player1", 1), "1");
@@ -147,7 +148,7 @@ fn a_zone_that_is_lost_takes_no_player_with_it() {
         let node = cluster.node(["a", "b", "c", "d"][number % 4]);
         assert_eq!(node.reward(player, 7), "7");
     }
-    // Both at once: neither can hand anything over to a third one.
+    // Kill both at once, so that neither can hand anything over to a third node.
     let lost = ["a", "b"].map(|name| cluster.take(name));
     lost.iter().for_each(|node| node.kill9());
     cluster.wait_members(&["c", "d", "e"]);

@@ -1,4 +1,4 @@
-//! `--remsh`: a way into nodes that run already, whatever state they are in and whatever program they belong to.
+//! `--remsh`: a remote shell into a running node, in any state and of any application.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -14,7 +14,7 @@ use crate::support::cluster::Cluster;
 use crate::support::sandbox::{Ended, Killed, Sandbox};
 use crate::support::{own, wait_until};
 
-/// One command in a running node.
+/// Runs one command in a running node.
 fn eval(sandbox: &Sandbox, node: &str, command: &str) -> Ended {
     sandbox.run(&["--remsh", node, "--eval", command], "")
 }
@@ -138,7 +138,7 @@ fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
     assert_eq!(total.stdout, "5\n", "{total:?}");
 }
 
-/// Something that is no player.
+/// An actor type other than the player.
 struct Counter;
 
 #[derive(Serialize, Deserialize)]
@@ -164,7 +164,7 @@ impl GenServer for Counter {
     }
 }
 
-/// The commands of a program of its own.
+/// The custom commands of an application.
 async fn commands(node: Node, question: Question) -> Answer {
     if let Question::Run { line, .. } = &question
         && let Some(("add", n)) = line.split_once(' ')
@@ -179,7 +179,7 @@ async fn commands(node: Node, question: Question) -> Answer {
     node.answer(question).await
 }
 
-/// Not a test: the program of the one below.
+/// Not a test: the application that the test below starts.
 #[test]
 #[ignore = "a program that the test below starts"]
 fn program_of_its_own() {

@@ -1,5 +1,5 @@
-//! The files for nginx and HAProxy in `examples/deploy`, each with its real balancer in front of real nodes. Only addresses and paths are
-//! replaced.
+//! Tests the nginx and HAProxy files in `examples/deploy`, each with its real load balancer in
+//! front of real nodes. Only addresses and paths are replaced.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -23,7 +23,7 @@ use crate::support::wait_until;
 const NGINX: &str = include_str!("../../examples/deploy/nginx.conf");
 const HAPROXY: &str = include_str!("../../examples/deploy/haproxy.cfg");
 
-/// What the main file of nginx has around ours. As one process, nginx ends with its test.
+/// The main nginx file, which includes ours. As a single process, nginx exits with its test.
 const AROUND_NGINX: &str = "daemon off; master_process off; pid nginx.pid; events {} http { include statekeeper.conf;
     client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp; access_log off; }";
 
@@ -31,9 +31,9 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAIN_PORT: u16 = 8080;
 const TLS_PORT: u16 = 8443;
 
-/// How many clients make the load.
+/// How many clients generate the load.
 const CLIENTS: usize = 4;
-/// Between two requests of one client: all tests share the machine.
+/// The pause between two requests of one client, since all tests share the machine.
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,14 +72,14 @@ fn haproxy_passes_on_what_a_browser_needs_and_logs_no_token() {
     with_nodes(Kind::Haproxy, browse);
 }
 
-/// Runs a story with three nodes that have one token, if this machine has that balancer.
+/// Runs a scenario with three nodes that share a token, if that load balancer is installed.
 fn with_nodes(kind: Kind, story: fn(Kind, &Cluster)) {
     for program in [kind.program(), "openssl", "curl"] {
         if Command::new(program).arg("-h").output().is_err() {
             return skipped("a balancer", &format!("{program} is not installed"));
         }
     }
-    // The guardian tells of a killed node, so the nodes can be patient with a busy machine.
+    // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
     let cluster = Cluster::empty(Sandbox::calm());
     let spec = |name| with_door(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
     let nodes = cluster.add_all(NODES.map(spec));
@@ -103,7 +103,7 @@ fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
         }
     };
     thread::scope(|scope| {
-        // Also when this thread fails: the scope waits for the clients.
+        // Stop the clients also if this thread panics, because the scope waits for them.
         let _stopped = Stopped(&stop);
         for number in 0..CLIENTS {
             let (balancer, stop) = (&balancer, &stop);
@@ -126,7 +126,7 @@ fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
     });
 }
 
-/// Rewards a player until the test stops. This client has no keys, and never asks twice.
+/// Rewards a player until the test stops. This client sends no idempotency keys, and never retries.
 fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
     let _stopped = Stopped(stop);
     for total in (1..).take_while(|_| !stop.load(Relaxed)) {
@@ -135,7 +135,8 @@ fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
     }
 }
 
-/// One node carries out each reward, and its answer gets lost. Another one is in no cluster, and answers 503.
+/// One node executes each reward, but its response is lost. Another node is in no cluster, and
+/// answers 503.
 fn reward_past_bad_nodes(kind: Kind, cluster: &Cluster) {
     let sandbox = &cluster.sandbox;
     let (lossy, lost) = lose_answers(sandbox, door(sandbox, "a"));
@@ -156,7 +157,7 @@ fn reward_past_bad_nodes(kind: Kind, cluster: &Cluster) {
     }
     assert!(lost.load(Relaxed) > 0, "no answer was lost");
 
-    // The key of a client stays as it is, also if the client has it from the balancer.
+    // The balancer preserves a client's idempotency key, even one that the balancer generated.
     let response = balancer.rewards(&reward("player1"), 7);
     let given = response.header("idempotency-key").expect("the key");
     for (key, total) in [(given, 7), ("mine, 1", 8), ("mine, 1", 8), ("mine, 2", 9)] {
@@ -193,7 +194,7 @@ fn browse(kind: Kind, cluster: &Cluster) {
     assert!(!sandbox.log("balancer").contains(TOKEN));
 }
 
-/// A running balancer. It logs to the sandbox.
+/// A running load balancer. It logs to the sandbox.
 struct Balancer {
     addr: SocketAddr,
     _process: Killed,
@@ -255,7 +256,7 @@ impl Balancer {
 }
 
 impl Kind {
-    /// Where Debian has it. Few users have that folder in their path.
+    /// The path on Debian. Few users have that directory in their `PATH`.
     fn program(self) -> &'static str {
         match self {
             Self::Nginx => "/usr/sbin/nginx",
@@ -263,7 +264,7 @@ impl Kind {
         }
     }
 
-    /// Its file, with the sandbox's own port for TLS and log.
+    /// The balancer's configuration, with the sandbox's own TLS port and log.
     fn config(self, sandbox: &Sandbox) -> String {
         let tls = format!(" {} ssl", sandbox.addr(TLS_PORT));
         match self {
@@ -295,7 +296,8 @@ impl Drop for Stopped<'_> {
     }
 }
 
-/// Listens in place of a door, and passes each request on. When the door answers a `POST`, it hangs up instead, and counts that.
+/// A proxy in front of a node's HTTP API. When the node answers a `POST`, the proxy closes the
+/// connection instead, and counts that.
 fn lose_answers(sandbox: &Sandbox, door: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
     let listener = TcpListener::bind(sandbox.addr(0)).expect("a port");
     let (addr, lost) = (

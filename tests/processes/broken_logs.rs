@@ -1,4 +1,4 @@
-//! A log that cannot be written costs log lines, and nothing else.
+//! A log that cannot be written loses log lines, and has no other effect.
 
 use std::ffi::OsStr;
 use std::io::{PipeReader, pipe};
@@ -7,7 +7,8 @@ use super::logging::{Logging, is_node, to_file};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
-/// The logs of a cluster break. It goes on, and takes in another node, which each of its nodes logs.
+/// Breaks the logs of a cluster. The cluster keeps serving and admits another node, which every
+/// member logs.
 fn play(test: &str, level: &str) {
     if is_node() {
         return;
@@ -32,7 +33,7 @@ fn play(test: &str, level: &str) {
         newcomer.ask("first").starts_with("Ok")
     });
     assert_eq!(newcomer.ask("total"), "Ok(2)");
-    // Players go to rest and wake up, and a node is lost.
+    // Players are passivated and activated again, and a node is lost.
     let [mut a, mut b, c] = nodes;
     for n in 0..20 {
         assert_eq!(a.ask(&format!("new-{n}")), "Ok(1)");

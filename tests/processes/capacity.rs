@@ -1,4 +1,4 @@
-//! The options and commands for memory and for rebalancing.
+//! The options and commands for memory limits and for rebalancing.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     check_totals(&book, &a);
 }
 
-/// Imports players whose states have a field of so many bytes, which they do not read. A node may refuse some.
+/// Imports players whose states have an unused field of that many bytes. A node may refuse some.
 fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
     let state = json!({"points": 1, "notes": "x".repeat(bytes)});
     let line = |name| {
@@ -128,7 +128,7 @@ fn the_command_does_not_wait_for_the_given_time() {
 fn only_the_command_moves_players(rebalance_after: &str) {
     with_one_busy_node(rebalance_after, |cluster| {
         let (a, began) = (cluster.node("a"), Instant::now());
-        // By default they would move after 30 s.
+        // By default the players would move after 30 s.
         let calm = Duration::from_secs(at_depth(0, 35, 35));
         wait_until("the default time is over", || began.elapsed() >= calm);
         wait_until("all players are busy", || {

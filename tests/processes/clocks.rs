@@ -1,4 +1,4 @@
-//! What clocks that differ, or that were wrong, do to nodes. A library that the processes load shifts their wall clocks.
+//! Clock skew and clock jumps. A preloaded library shifts the wall clocks of the processes.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -36,9 +36,9 @@ impl Clocks {
         }
     }
 
-    /// Moves the clock of a node to so many seconds ahead of the right time.
+    /// Sets the clock of a node that many seconds ahead of real time.
     fn set(&self, name: &str, ahead: i64) {
-        // The process reads the whole file or the one before.
+        // Replace the file atomically, so that the process never reads half of it.
         let (file, draft) = (self.file(name), self.sandbox.path("draft"));
         fs::write(&draft, ahead.to_string()).expect("a file");
         fs::rename(draft, file).expect("a file");
@@ -61,7 +61,7 @@ impl Clocks {
         Logging::start(&self.sandbox, self.test, name, &envs, log)
     }
 
-    /// How often the log of a node has that text.
+    /// How often that text occurs in the log of a node.
     fn told(&self, name: &str, text: &str) -> usize {
         self.sandbox.log(name).matches(text).count()
     }

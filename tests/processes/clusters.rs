@@ -1,4 +1,5 @@
-//! Two clusters that meet stay two clusters, and a node that some members cannot reach stops nobody.
+//! Two clusters that meet do not merge, and a node that some members cannot reach does not block
+//! the cluster.
 
 use nix::sys::signal::Signal;
 
@@ -12,7 +13,7 @@ use crate::support::wait_until;
 const OURS: [&str; 3] = ["a", "b", "c"];
 const THEIRS: [&str; 2] = ["d", "e"];
 
-/// A node as if it was on a machine of its own, with a list of nodes that has addresses.
+/// A node that behaves as if on its own machine: its `--connect` list has addresses.
 fn spec(cluster: &Cluster, name: &str, list: &[&str]) -> Spec {
     let place = |name: &&str| format!("{name}@{}", cluster.spec(name).listen.expect("an address"));
     let list: Vec<String> = list.iter().map(place).collect();
@@ -21,7 +22,7 @@ fn spec(cluster: &Cluster, name: &str, list: &[&str]) -> Spec {
     spec.option("--data", &data.to_string_lossy())
 }
 
-/// Starts a node again, while the others of its cluster do not run until it has looked for them for a while.
+/// Restarts a node, and keeps the other members frozen until it has searched for them for a while.
 fn restart(cluster: &Cluster, name: &str, others: &[&str]) {
     let node = cluster.take(name);
     node.signal(Signal::SIGTERM);
@@ -36,7 +37,7 @@ fn restart(cluster: &Cluster, name: &str, others: &[&str]) {
     others.iter().for_each(|other| cluster.cont(other));
 }
 
-/// Two clusters, in which the player x has 100 and 7 points. Nodes of the second one have been restarted more often.
+/// Two clusters, in which player x has 100 and 7 points. The second one has seen more restarts.
 fn two_clusters() -> Cluster {
     let cluster = Cluster::empty(Sandbox::new());
     for names in [&OURS[..], &THEIRS[..]] {
@@ -55,7 +56,7 @@ fn two_clusters() -> Cluster {
     cluster
 }
 
-/// Every node of a cluster sees this total of the player x.
+/// Asserts that every node of a cluster reports this total for player x.
 fn all_have(cluster: &Cluster, names: &[&str], total: i64) {
     cluster.wait_members(names);
     for name in names {
@@ -86,7 +87,7 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
     let c = cluster.take("c");
     c.last_words("leave");
     c.wait_for_end();
-    // The others still have it on their list, and call it.
+    // The others still have the node on their list, and dial it.
     cluster.add_as(spec(&cluster, "c", &THEIRS));
     all_have(&cluster, &["c", "d", "e"], 7);
     all_have(&cluster, &["a", "b"], 100);

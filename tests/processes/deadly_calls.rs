@@ -1,7 +1,7 @@
-//! A call that takes its node down does not take the next ones down, too.
+//! Poison messages: a call that crashes its node must not crash one node after another.
 //!
-//! The program has no such call. So each test starts itself again, as five nodes on the library: four have the servers, and the
-//! fifth has the clients.
+//! The binary has no such call. So each test re-executes itself as five nodes built on the library:
+//! four host the actors, and the fifth runs the clients.
 
 use std::hint::black_box;
 use std::process::ExitStatus;
@@ -20,13 +20,14 @@ use crate::support::sandbox::{Killed, Sandbox};
 use crate::support::{PATIENCE, own, wait_for, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
-/// The node of the clients. It has no servers.
+/// The node of the clients. It hosts no actors.
 const FRONT: &str = "front";
 const ALL: [&str; 5] = ["a", "b", "c", "d", FRONT];
-/// How many servers are called meanwhile.
+/// How many other actors are called meanwhile.
 const OTHERS: u64 = 40;
-/// How many calls to them may be blamed as well. A node sends one suspect at a time, and the next one when that takes long: on a busy
-/// machine, an innocent one may be with a deadly one.
+/// How many calls to the other actors may be quarantined by mistake. A node retries one possible
+/// poison message at a time, but sends the next if that takes long. So on a busy machine, a
+/// harmless call may be in flight with the poison message.
 const BLAMED_MAX: u64 = 3;
 
 #[derive(Serialize, Deserialize)]
@@ -34,10 +35,10 @@ enum Call {
     Add(u64, ReplyTo<u64>),
     Recurse(ReplyTo<u64>),
     Abort(ReplyTo<u64>),
-    /// Recurse a moment later, when nobody waits for an answer.
+    /// Recurses a moment later, in a timer, when no caller waits for a reply.
     SetTimer(ReplyTo<u64>),
     Ring,
-    /// The number of the process.
+    /// Returns the process id.
     Pid(ReplyTo<i32>),
     Hang(ReplyTo<u64>),
 }
@@ -86,8 +87,8 @@ fn endless(depth: u64) -> u64 {
     black_box(endless(black_box(depth) + 1)) + 1
 }
 
-/// Runs the test of that name, in which so many nodes die. In the process of a node, plays that node, and has `clients` call at
-/// the node without servers.
+/// Runs the named test, in which `deaths` nodes crash. In a node's process, runs that node. The
+/// node without actors runs `clients`.
 fn play(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
     let Some(name) = own::name() else {
         return drive(test, deaths);
@@ -113,7 +114,7 @@ fn play(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
     })
 }
 
-/// Starts the nodes, and checks how many die. If a second one does, a log must name the call.
+/// Starts the nodes, and checks how many crash. If two do, a log must name the call.
 fn drive(test: &str, deaths: usize) {
     let sandbox = Sandbox::new();
     let test = format!("{}::{test}", module_path!());
@@ -144,7 +145,7 @@ async fn add(node: &Node, key: &str, number: u64) -> Result<u64, CallError> {
     server.call(|to| Call::Add(number, to)).await
 }
 
-/// Calls all other servers again and again until `deadly` is over, and then checks all states.
+/// Keeps calling all other actors until `deadly` completes, and then checks all states.
 async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
     assert_eq!(add(node, key, 5).await, Ok(5));
     let (is_over, answered, blamed) =
@@ -153,7 +154,7 @@ async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
         let (key, mut sum) = (format!("other{number}"), 0);
         while !is_over.load(SeqCst) {
             match add(node, &key, number).await {
-                // It was with the same nodes, and was not carried out.
+                // This call was on the same crashed nodes, and was not executed.
                 Err(CallError::Crashed(_)) => drop(blamed.fetch_add(1, SeqCst)),
                 answer => {
                     sum += number;
@@ -189,7 +190,7 @@ async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
     assert!(blamed <= BLAMED_MAX, "{blamed}");
 }
 
-/// The client is told which nodes ended with its call.
+/// Asserts that the error names the nodes that crashed with the call.
 fn check(outcome: Result<u64, CallError>, call: &str) {
     let Err(CallError::Crashed(crash)) = outcome else {
         panic!("{outcome:?}");
@@ -229,7 +230,7 @@ fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
     );
 }
 
-/// The home of a server calls it when its time has come. Here the server lives with its home, which dies with the call.
+/// An actor's home fires its timers. Here the actor lives on its home, which crashes with the call.
 #[test]
 fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
     let test = "a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third";
@@ -245,7 +246,8 @@ fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
     });
 }
 
-/// A node is killed while it has calls whose handlers take long, and others. The others need not wait for each of these.
+/// A node is killed while it has both slow and quick calls. The retries of the quick calls need not
+/// wait for each slow one.
 #[test]
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     let test = "calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever";
@@ -265,7 +267,7 @@ fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
         let hanging = join_all(slow.iter().map(|(_, server)| server.call(Call::Hang)));
         let answers = join_all(quick.iter().map(|(_, s)| s.call(|to| Call::Add(1, to))));
         let killing = async {
-            // The parts of this node handle these calls after the others.
+            // The shards of this node handle these calls after those above.
             let later = elsewhere.iter().take(50);
             join_all(later.map(|(_, server)| server.call(Call::Pid))).await;
             signal(Signal::SIGKILL);
@@ -282,8 +284,8 @@ fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     });
 }
 
-/// The key of a server that lives with its home. The home is the node of the server or the first keeper, and a server lives
-/// elsewhere only if its home is the node without servers.
+/// The key of an actor that lives on its home. The home is the owner or the first keeper, and an
+/// actor lives elsewhere only if its home is the node without actors.
 async fn with_its_home(node: &Node) -> String {
     for number in 0.. {
         let key = format!("deadly{number}");

@@ -1,4 +1,4 @@
-//! `drill` loses a node on purpose, and reports.
+//! `drill` kills a node on purpose, and reports on the failover.
 
 use std::thread;
 
@@ -7,7 +7,7 @@ use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_for;
 
-/// Drills as soon as the cluster bears it: a busy machine may have raised an alarm.
+/// Runs a drill as soon as the cluster permits one. A busy machine may have raised an alarm.
 fn drill(node: &Node, line: &str) -> Vec<String> {
     wait_for("a drill", || {
         Some(node.lines(line)).filter(|lines| !lines[0].contains("no drill"))
@@ -76,7 +76,8 @@ fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_t
     );
 }
 
-/// The drill waits for the disk of the node that hangs, until that node is voted out. Two nodes then have all copies.
+/// The drill waits for the disk of the frozen node until that node is evicted. The two remaining
+/// nodes then hold all copies.
 #[test]
 fn a_drill_kills_nobody_if_a_node_is_lost_while_it_prepares() {
     let cluster = Cluster::start(3);

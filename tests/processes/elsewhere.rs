@@ -1,4 +1,5 @@
-//! `--remsh` to a node of another machine: the shell sees only the data folder of `a`, and asks through that node.
+//! `--remsh` to a node on another machine. The shell sees only the data directory of `a`, and
+//! relays through that node.
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +10,7 @@ use crate::support::node::Spec;
 use crate::support::sandbox::{Ended, Sandbox};
 use crate::support::{wait_for, wait_until};
 
-/// Two nodes that serve together. Each has a data folder of its own, as on two machines.
+/// Two nodes in one cluster. Each has its own data directory, as on two machines.
 fn machines(sandbox: Sandbox) -> Cluster {
     let cluster = Cluster::empty(sandbox);
     let on_its_own = |name: &str| -> Spec {
@@ -24,7 +25,7 @@ fn machines(sandbox: Sandbox) -> Cluster {
     cluster
 }
 
-/// Runs the program on the machine of `a`.
+/// Runs the binary on the machine of `a`.
 fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Ended {
     let data = cluster.sandbox.path("data-a");
     let data = data.to_string_lossy();
@@ -40,7 +41,7 @@ fn eval(cluster: &Cluster, node: &str, command: &str) -> Ended {
 fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
     let cluster = machines(Sandbox::calm());
     let b = cluster.node("b");
-    // What is on b is listed by b alone. All names together need several records.
+    // Only b lists the players on b. The full list of names needs several records.
     let player = |number: u32| format!("{}-{number:03}", "x".repeat(200));
     let names: Vec<String> = (0..400).map(player).collect();
     let rewards = names.iter().map(|name| format!("reward_player {name} 5\n"));
@@ -87,7 +88,7 @@ fn an_unknown_name_and_a_lost_node_are_told_with_what_is_known() {
     });
 }
 
-/// A command that takes five seconds, since the node that it names says nothing.
+/// A command that takes five seconds, since the node that it names never responds.
 fn slow_command(silent: &TcpListener) -> String {
     format!(
         "connect silent@{}",
@@ -95,7 +96,7 @@ fn slow_command(silent: &TcpListener) -> String {
     )
 }
 
-/// Waits until the command is under way: somebody connects.
+/// Waits until the command is in progress, which shows as an incoming connection.
 fn wait_connected(silent: &TcpListener) -> TcpStream {
     silent.set_nonblocking(true).expect("a socket");
     wait_for("a connection", || match silent.accept() {

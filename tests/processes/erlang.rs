@@ -1,4 +1,4 @@
-//! The node program, typed into a real Erlang shell.
+//! The Erlang listener of the binary, tested from a real Erlang shell.
 
 use std::fs::{self, File};
 use std::process::Stdio;
@@ -28,7 +28,7 @@ fn shell(epmd: &Epmd, sandbox: &Sandbox) -> Shell {
     shell
 }
 
-/// Starts `--cluster 3 --erlang`, and returns what it says to type.
+/// Starts `--cluster 3 --erlang`, and returns the Erlang line that it suggests.
 fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (Killed, String) {
     let log = File::create(sandbox.log_file("cluster")).expect("a log");
     let mut command = epmd.command(sandbox, PROGRAM);
@@ -49,7 +49,7 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (Killed, S
 fn the_erlang_session_of_the_readme_holds_line_by_line() {
     let Some(epmd) = Epmd::start() else { return };
     let sandbox = Sandbox::calm();
-    // There is no cookie yet: the shell makes it.
+    // There is no cookie yet: the shell creates it.
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &[]);
     let host = line.split(['@', '\'']).nth(2).expect("a host");
     let (_, session) = README
@@ -186,7 +186,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
     let given_up: i64 = given_up
         .flatten()
         .map_or(0, |it| it.parse().expect("a count"));
-    // The first of those may have been on its way.
+    // The first of the abandoned casts may have been in flight.
     let total = cluster.node("b").points("ann") + given_up;
     assert!(total == 500 || (total == 501 && given_up > 0), "{total}");
 }

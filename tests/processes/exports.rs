@@ -1,4 +1,5 @@
-//! `export` and `import`: servers leave a cluster that runs, and come back whole in another one.
+//! `export` and `import`: actors are exported from a running cluster, and restored intact in
+//! another one.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,7 +28,7 @@ type Res = Result<(), BoxError>;
 /// The line of a [`Safe`] in the first format of `export`.
 pub(super) const RECORDED: &str = include_str!("../exports/1.jsonl");
 
-/// Runs a command in the folder of the sandbox. Returns its output, or its error.
+/// Runs a command in the sandbox's directory. Returns its output, or its error.
 pub(super) fn eval(sandbox: &Sandbox, node: &str, line: &str) -> Result<String, String> {
     let mut command = sandbox.command(PROGRAM);
     command
@@ -54,7 +55,7 @@ pub(super) fn player(key: &str, points: usize) -> String {
     format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":{points}}}}}\n")
 }
 
-/// The servers of an export by their keys, without their versions. No key is there twice.
+/// The actors of an export by key, without their versions. Asserts that no key occurs twice.
 pub(super) fn servers(lines: &str) -> BTreeMap<String, Value> {
     let mut servers = BTreeMap::new();
     for line in lines.lines() {
@@ -123,7 +124,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
         let mut shell = Killed(command.spawn().expect("it starts"));
         let output = BufReader::new(shell.0.stdout.take().expect("a pipe"));
         for line in output.lines() {
-            // The pipe has no room for the first part, so the other parts are still to come.
+            // The first shard does not fit into the pipe, so the other shards are still to come.
             if lines.is_empty() {
                 cluster.kill9("c");
             }
@@ -201,7 +202,8 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     }
     assert_eq!(files(), before);
 
-    // An export waits some seconds for a cluster. On a busy machine it may have given up before the signal.
+    // An export waits some seconds for a cluster. On a busy machine it may time out before the
+    // signal arrives.
     let interrupted = || -> Result<bool, BoxError> {
         let mut command = cluster.sandbox.command(PROGRAM);
         let mut shell = Killed(
@@ -236,7 +238,7 @@ fn an_import_reads_standard_input_unless_that_has_the_commands() {
     assert_eq!(piped.stdout, "imported 1 server\n", "{piped:?}");
 }
 
-/// A server of another program, with what JSON has no form for.
+/// An actor type of another application, with values that JSON cannot represent.
 pub(super) struct Safe;
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -285,7 +287,7 @@ impl GenServer for Safe {
     }
 }
 
-/// Starts nodes of a program on the library, in this process. Shells of the sandbox find them.
+/// Starts nodes of an application in this process. The sandbox's shells can attach to them.
 pub(super) async fn program<const N: usize>(
     sandbox: &Sandbox,
     names: [&str; N],
@@ -303,7 +305,7 @@ pub(super) async fn program<const N: usize>(
             call_timeout: PATIENCE,
             ..Config::new(name)
         };
-        // A busy machine must not make them lose each other.
+        // A busy machine must not trigger the failure detector.
         config.timings = Timings {
             lease: Millis(10_000),
             promise: Millis(12_500),
@@ -342,7 +344,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
         servers(RECORDED)
     );
 
-    // The handler writes the same line.
+    // A state that the handler wrote exports as the same line.
     safe.call(|to| Call::Put(Contents::default(), to)).await?;
     safe.call(|to| Call::Put(contents, to)).await?;
     assert_eq!(
@@ -350,7 +352,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
         servers(RECORDED)
     );
 
-    // An import that replaces ends the other timers, and one whose time has passed rings.
+    // An import with `--replace` cancels the other timers, and an overdue timer fires.
     let mut overdue: Value = serde_json::from_str(RECORDED)?;
     overdue["timers"] = serde_json::json!([{"name": "late", "due_ms": 5, "call": "Open"}]);
     import(&sandbox, "a", &overdue.to_string(), "--replace")?;
@@ -392,7 +394,7 @@ async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Re
         boxes: [(1, vec![n; VALUE_BYTES_MAX - 100].into())].into(),
         ..Contents::default()
     };
-    // More than there are parts.
+    // More actors than shards.
     for n in 0..5 {
         let safe = nodes[0].server::<Safe>(&n.to_string());
         safe.call(|to| Call::Put(large(n), to)).await?;

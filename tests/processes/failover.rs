@@ -1,4 +1,4 @@
-//! Nodes that are killed without warning, and come back.
+//! Failover: nodes are killed without warning, and restarted.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn a_node_alone_refuses_and_says_what_to_do() {
 
 #[test]
 fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back() {
-    // What is under way when the last one suspends waits that long, and the shell with it.
+    // When the last node suspends, its pending requests wait this long, and block the shell.
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
         spec.option("--call-timeout", "4000")
     });
@@ -44,7 +44,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
         assert_ne!(at.node, owner);
         assert_ne!(at.node, at.keeper);
         let killed_second = cluster.kill9(&at.keeper);
-        // The last one of three has nobody who could keep a backup.
+        // The last node of three has no peer to keep a backup.
         cluster.wait_state(&at.node, "alone");
 
         cluster.restart(&killed_first);
@@ -86,16 +86,17 @@ fn when_player_and_keeper_would_share_a_node_the_keeper_moves() {
     let cluster = Cluster::start(3);
     let player = cluster.player_on("a", "b");
     cluster.kill9("a");
-    // A call that could still have reached the lost node would go to another one than its own.
+    // Wait for the eviction. A call that may have reached the lost node would be retried on a node
+    // other than the caller's.
     cluster.wait_members(&["b", "c"]);
-    // Asked is the very node that has the backup.
+    // Call through the node that has the backup.
     assert_eq!(cluster.node("b").reward(&player, 4), "5");
     let at = cluster.whereis("b", &player);
     assert_eq!((at.node.as_str(), at.keeper.as_str()), ("b", "c"));
     assert_eq!(cluster.node("c").reward(&player, 1), "6");
     assert_eq!(cluster.whereis("c", &player).node, "b");
 
-    // The new backup is as good as the first.
+    // The new backup survives a failover, too.
     cluster.wait_serving();
     cluster.add("d");
     assert_eq!(cluster.node("d").ask("connect c"), "true");
@@ -109,7 +110,7 @@ fn a_player_is_brought_back_by_whichever_node_is_asked() {
     let cluster = Cluster::start(3);
     let (on_b, on_c) = (cluster.player_on("a", "b"), cluster.player_on("a", "c"));
     cluster.kill9("a");
-    // Asked is the node that does not have the backup.
+    // Call through the node that does not have the backup.
     assert_eq!(cluster.node("c").reward(&on_b, 1), "2");
     assert_eq!(cluster.node("b").reward(&on_c, 1), "2");
     for player in [on_b, on_c] {
@@ -152,7 +153,7 @@ fn a_request_during_a_failover_waits_for_it() {
     let player = cluster.player_on("a", "b");
     for (dead, asked, total) in [("a", "c", 2), ("b", "c", 3)] {
         let dead = cluster.kill9(dead);
-        // At once, long before anybody has noticed.
+        // Call at once, long before any node has detected the failure.
         assert_eq!(cluster.node(asked).reward(&player, 1), total.to_string());
         cluster.restart(&dead);
         cluster.wait_serving();
@@ -166,7 +167,7 @@ fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
     let book = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b", "c", "a"] {
             let dead = cluster.kill9(name);
-            // At once: the others may not even have noticed.
+            // Restart at once: the others may not have detected the failure yet.
             cluster.restart(&dead);
             cluster.wait_serving();
             load.wait_acknowledged(20, |reward| reward.node == name);
@@ -272,7 +273,8 @@ fn a_node_whose_clock_went_back_comes_back_all_the_same() {
         let began = began + years * 365 * 24 * 60 * 60 * 1_000_000;
         format!("{pid} {addr} {began} {rest}")
     };
-    // A life that began long after today, and one so late that nobody would believe it, nor does the node itself.
+    // One incarnation from far in the future, and one so late that no node accepts it, including
+    // this one.
     for years in [50, 5_000] {
         let dead = cluster.kill9("b");
         let text = fs::read_to_string(&record).expect("its record");
@@ -280,7 +282,7 @@ fn a_node_whose_clock_went_back_comes_back_all_the_same() {
         cluster.restart(&dead);
         cluster.wait_serving();
     }
-    // And one that knows nothing of them.
+    // Then a process that has no record of the earlier incarnations.
     let dead = cluster.kill9("b");
     fs::remove_file(&record).expect("a record to forget");
     let b = cluster.restart(&dead);

@@ -1,4 +1,4 @@
-//! Files that people write for the program, as editors and Git on Windows save them.
+//! Input files with Windows encodings and line endings, as editors and Git save them there.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;

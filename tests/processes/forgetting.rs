@@ -1,4 +1,4 @@
-//! `forget`: the operator's word that a node is gone for good.
+//! `forget`: an operator declares a node permanently dead.
 
 use crate::support::cluster::Cluster;
 use crate::support::wait_until;
@@ -13,14 +13,14 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
         cluster.player_on("c", "a"),
     ];
     let before = a.view();
-    // Both at the same moment: neither helps to vote the other one out.
+    // Both fail at the same moment, so neither helps to evict the other.
     for name in ["b", "c"] {
         cluster.stop(name);
     }
     for name in ["b", "c"] {
         cluster.kill9(name);
     }
-    // Their folders have players that a lacks.
+    // Their stores hold players that a lacks.
     wait_until("a waits for the folders", || {
         let refused = a.ask("points player1");
         refused.contains("forget b@") && refused.contains(" c@")

@@ -1,4 +1,5 @@
-//! How a cluster begins, and how restarted nodes find it again. What counts is a player's total: two clusters have two.
+//! Cluster bootstrap, and how restarted nodes rejoin. A player's total reveals a split brain: two
+//! clusters would have two totals.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,13 +18,14 @@ fn rounds() -> usize {
     at_depth(3, 12, 12)
 }
 
-/// The same list for all nodes, with addresses.
+/// The same `--connect` list for all nodes, with addresses.
 fn list(cluster: &Cluster, names: &[&str]) -> String {
     let place = |name: &&str| format!("{name}@{}", cluster.spec(name).listen.expect("an address"));
     names.iter().map(place).collect::<Vec<_>>().join(",")
 }
 
-/// A node as if it was on a machine of its own: its list has addresses, and it sees no files of the others.
+/// A node that behaves as if on its own machine: its list has addresses, and it sees no files of
+/// the others.
 fn on_own_machine(cluster: &Cluster, name: &str, names: &[&str]) -> Spec {
     let data = cluster.sandbox.path(&format!("data-{name}"));
     cluster
@@ -32,13 +34,13 @@ fn on_own_machine(cluster: &Cluster, name: &str, names: &[&str]) -> Spec {
         .option("--data", &data.to_string_lossy())
 }
 
-/// Every node rewards the player once, all at the same time; the totals, sorted. A node that is not in a cluster yet
-/// refuses, and is asked again.
+/// Rewards the player once through every node concurrently, and returns the sorted totals. A node
+/// that is in no cluster yet refuses, and is retried.
 fn totals(nodes: &[Arc<Node>], player: &str) -> Vec<u64> {
     static IDS: AtomicU64 = AtomicU64::new(1);
     let reward = |node: &Arc<Node>| {
         let what = format!("{} answers", node.name());
-        // A reward that waits while the nodes go on from their disks has an unknown outcome.
+        // A reward that waits during a cold start has an unknown outcome, so retry under one id.
         let line = format!(
             "reward_player {player} 1 --id {}",
             IDS.fetch_add(1, Relaxed)
@@ -88,10 +90,11 @@ fn a_request_waits_for_a_node_on_the_list_that_starts_after_it() {
     assert_eq!(total, "1");
 }
 
-/// Ends b and c of three nodes in each round, and starts both again at once. Everybody sees every reward, those before the
-/// end included.
+/// In each round, stops b and c of three nodes, and restarts both at once. Every node must see
+/// every reward, including those from before the restart.
 fn restart_two_of_three(cluster: &Cluster, end: impl Fn(&Node) + Sync) {
-    // Created on a, where it stays: more are lost at once than the backups stand.
+    // Create the player on a, where it stays, because more nodes fail at once than the backups
+    // cover.
     assert_eq!(totals(&[cluster.node("a")], "player1"), [1]);
     let mut total = 1;
     for round in 0..rounds() {
@@ -112,7 +115,8 @@ fn restart_two_of_three(cluster: &Cluster, end: impl Fn(&Node) + Sync) {
 fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
-    // With disks, the player would move at each return from them, and could lose its last second with b and c.
+    // With disks, the player would move at each cold start, and could lose its last second of
+    // writes with b and c.
     cluster.add_all(names.map(|name| on_own_machine(&cluster, name, &names).flag("--no-disk")));
     restart_two_of_three(&cluster, Node::kill9);
 }

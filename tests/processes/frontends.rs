@@ -1,4 +1,4 @@
-//! Nodes that host no players, and pass requests on.
+//! Frontends: nodes that host no players, and forward requests.
 
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::Sandbox;
@@ -19,7 +19,7 @@ fn a_node_without_players_passes_requests_on_and_keeps_backups() {
     let view = a.lines("view").join("\n");
     assert!(view.contains("player: only on b@"), "{view}");
 
-    // Only the frontend has the backups of some players now, and no node can run them.
+    // Next, only the frontend will hold the backups of some players, and no node can run them.
     cluster.kill9("b");
     cluster.wait_members(&["a", "c"]);
     let c = cluster.node("c");

@@ -1,4 +1,5 @@
-//! What the process that watches a node changes: nobody waits for the lease of the dead.
+//! The guardian process reports the crash of its node, so failover need not wait for the lease to
+//! expire.
 
 use std::env;
 use std::process::Stdio;
@@ -17,7 +18,7 @@ fn is_alive(pid: Pid) -> bool {
     is_running(pid.as_raw().unsigned_abs())
 }
 
-/// Nodes whose lease lasts longer than any request waits.
+/// Nodes whose lease is longer than the call timeout.
 fn patient(count: u8) -> Cluster {
     Cluster::start_with(Sandbox::new(), count, with_patience)
 }
@@ -35,7 +36,8 @@ fn after_a_witnessed_death_nobody_waits_for_the_lease() {
     let player = cluster.player_on("a", "b");
     let a = cluster.kill9("a");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
-    // The guardian tells one node after the other. The first may tell the second before the guardian does.
+    // The guardian notifies one node at a time. The first may notify the second before the guardian
+    // does.
     let hears = |name| cluster.sandbox.log(name).contains("says its guardian");
     assert!(hears("b") || hears("c"));
     cluster.restart(&a);
@@ -61,7 +63,7 @@ fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
     let cluster = Cluster::start(3);
     let player = cluster.player_on("a", "b");
     let guardian = cluster.node("a").guardian();
-    // Frozen, the node cannot replace it.
+    // A frozen node cannot replace its guardian.
     cluster.stop("a");
     signal::kill(guardian, Signal::SIGKILL).expect("a guardian to kill");
     cluster.kill9("a");
@@ -82,7 +84,7 @@ fn a_guardian_that_is_lost_is_replaced_and_its_successor_knows_the_will() {
     });
     let successor = a.guardian();
     assert_ne!(successor, first);
-    // A guardian that has not seen its parent yet takes no will from it.
+    // A guardian accepts no death notice from a parent that it has not seen yet.
     wait_until("the successor reads its input", || {
         let waits_in = std::fs::read_to_string(format!("/proc/{successor}/wchan"));
         waits_in.is_ok_and(|function| function.contains("pipe"))
@@ -114,7 +116,7 @@ fn a_guardian_ends_after_its_node_was_killed() {
     wait_until("the guardian ends after its node", || !is_alive(guardian));
 }
 
-/// The test starts itself again as the guardian of a program whose `main` is async.
+/// The test re-executes itself as the guardian of an application whose `main` is async.
 #[test]
 fn a_program_can_be_its_own_guardian_inside_a_runtime() {
     const GUARDS: &str = "STATEKEEPER_TEST_GUARDS";

@@ -1,4 +1,5 @@
-//! Requests with an id of their client, which counts them once: however late a try arrives, and whatever the clocks said.
+//! Deduplication by client id: a request takes effect once, however late an attempt arrives, and
+//! despite wrong clocks.
 
 use std::fs;
 use std::thread;
@@ -8,13 +9,13 @@ use crate::support::depth::at_depth;
 use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
 
-/// The answer to a late try: its client went on long ago, and its reply is forgotten.
+/// The answer to a late attempt whose reply has left the dedup window.
 const LATE: &str =
     "error: carried out, but the answer is lost: the server keeps only its latest answers";
 
 #[test]
 fn a_first_try_that_wakes_up_after_many_other_rewards_is_not_counted_again() {
-    // Nobody takes the stopped node for lost, so that its request really reaches the player.
+    // The frozen node must not be evicted, so that its request really reaches the player.
     let patient = |spec: Spec| spec.option("--suspicion", "60000");
     let cluster = Cluster::start_with(Sandbox::new(), 3, patient);
     let [a, b, c] = ["a", "b", "c"].map(|name| cluster.node(name));
@@ -26,7 +27,7 @@ fn a_first_try_that_wakes_up_after_many_other_rewards_is_not_counted_again() {
         cluster.stop("c");
         thread::scope(|scope| {
             let first_try = scope.spawn(|| c.ask(&reward));
-            // The client hears nothing, and asks another node.
+            // The client gets no reply, and retries on another node.
             total += 1_000;
             assert_eq!(b.ask(&reward), total.to_string());
             for _ in 0..others {
@@ -39,7 +40,7 @@ fn a_first_try_that_wakes_up_after_many_other_rewards_is_not_counted_again() {
         });
         assert_eq!(b.points(&player), total, "after {others} others");
     }
-    // The other nodes say the same, also the one that has only the backup.
+    // The other nodes deduplicate, too, including the one that has only the backup.
     cluster.kill9("a");
     assert_eq!(b.ask(&format!("reward_player {player} 1000 --id 1")), LATE);
     assert_eq!(c.points(&player), total);
@@ -52,7 +53,7 @@ fn a_node_whose_clock_was_wrong_by_decades_is_answered_again() {
     let player = cluster.player_on("a", "b");
     let record = cluster.sandbox.record("c");
     let mut total = 1;
-    // Its record has the number of its life, which each next life exceeds.
+    // The node's record holds its incarnation number, which each later incarnation exceeds.
     for years in [0, 85, 5, 9] {
         let dead = cluster.kill9("c");
         let text = fs::read_to_string(&record).expect("its record");
@@ -64,7 +65,7 @@ fn a_node_whose_clock_was_wrong_by_decades_is_answered_again() {
         fs::write(&record, format!("{pid} {addr} {life} {rest}")).expect("a changed record");
         let c = cluster.restart(&dead);
         cluster.wait_serving();
-        // The player compares the ids of the requests that this node gives in all its lives.
+        // The player compares the request ids that this node issues across all its incarnations.
         for _ in 0..3 {
             total += 1;
             assert_eq!(c.reward(&player, 1), total.to_string(), "{years} years");

@@ -77,7 +77,7 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
     Ok(())
 }
 
-/// Answers as a node whose first page lacks the actors of two missing nodes.
+/// Answers like a node whose first export page lacks the actors of two missing nodes.
 async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door::Answer {
     let order = match &question {
         Question::Run { line, .. } => line.strip_prefix(transfer::ORDER),

@@ -1,4 +1,4 @@
-//! The program as `cargo install` leaves it: one file, without `start.sh` and its variables.
+//! The binary as `cargo install` leaves it: one file, without `start.sh` and its variables.
 
 use std::fs;
 use std::io::Write;
@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 use crate::support::sandbox::{Ended, Killed, PROGRAM, Sandbox, run};
 use crate::support::wait_for;
 
-/// What the program needs to give back the memory of players that went to rest.
+/// The allocator option that the binary needs to release the memory of passivated players.
 const OPTION: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
 
-/// As a user types it who has installed the program, in a folder of his own.
+/// Runs a line as a user would who has installed the binary in a private directory.
 fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
     let bin = sandbox.path("bin");
     if !bin.exists() {

@@ -1,4 +1,4 @@
-//! A deletion with an id counts once, however late its first try arrives.
+//! A deletion with an id is idempotent, however late its first attempt arrives.
 
 use std::thread;
 
@@ -8,7 +8,7 @@ use crate::support::sandbox::Sandbox;
 
 #[test]
 fn a_first_try_to_delete_that_wakes_up_late_takes_nothing_that_was_written_since() {
-    // The node hangs for so long that the others replace it, or they wait for it.
+    // The others evict the frozen node in the first case, and wait for it in the second.
     for suspicion in ["1500", "60000"] {
         let timings = |spec: Spec| spec.option("--suspicion", suspicion);
         let cluster = Cluster::start_with(Sandbox::new(), 3, timings);
@@ -22,7 +22,7 @@ fn a_first_try_to_delete_that_wakes_up_late_takes_nothing_that_was_written_since
                 if suspicion == "1500" {
                     cluster.wait_members(&["a", "b"]);
                 }
-                // The client hears nothing, deletes through another node, and writes anew.
+                // The client gets no reply, deletes through another node, and writes again.
                 let deleted = b.ask(&delete);
                 assert!(!deleted.starts_with("error"), "{deleted}");
                 for total in 1..=others {
@@ -32,7 +32,8 @@ fn a_first_try_to_delete_that_wakes_up_late_takes_nothing_that_was_written_since
                 cluster.cont("c");
                 first_try.join().expect("an answer");
                 cluster.wait_serving();
-                // Its own client may have heard only that this node was cut off, and asks again.
+                // The client of this node may only have been told that the node was partitioned, so
+                // it retries.
                 let late = c.ask(&delete);
                 assert!(late == deleted || late.contains("carried out"), "{late}");
             });

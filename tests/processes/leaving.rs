@@ -1,4 +1,4 @@
-//! Nodes that leave in good order: nobody notices, nothing is lost.
+//! Graceful shutdown and handover: no request fails, and nothing is lost.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -15,10 +15,10 @@ use crate::support::node::{Node, Spec};
 use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
 use crate::support::{wait_for, wait_until};
 
-/// `docker stop` kills a process so long after SIGTERM.
+/// `docker stop` kills a process this long after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
-/// A node that owns many players leaves while the others are asked for them.
+/// A node that owns many players leaves, while clients call them through the other nodes.
 #[track_caller]
 fn no_request_fails_when_a_node_leaves(leave: impl FnOnce(&Node)) {
     let cluster = Cluster::calm(3);
@@ -75,7 +75,7 @@ fn a_node_that_left_comes_back_as_a_new_one() {
     check_totals(&book, &cluster.node("a"));
 }
 
-/// Restarts all nodes of a cluster, and looks whether they have what they had.
+/// Restarts all nodes of a cluster, and checks that no state is lost.
 fn nothing_is_lost(restart: impl Fn(&Cluster, [Arc<Node>; 3]) -> [Node; 3]) {
     for _ in 0..at_depth(2, 6, 6) {
         let listed = |spec: Spec| spec.option("--connect", "a,b,c");
@@ -102,7 +102,8 @@ fn start_again(cluster: &Cluster, node: &Node) -> Node {
     Node::start(&cluster.sandbox, node.spec.clone())
 }
 
-/// As a script does that restarts services without a look at them: the last node has all the data when the first ones start.
+/// Like a script that restarts services without a readiness check. The last node holds all the data
+/// when the first ones start.
 #[test]
 fn nodes_that_are_restarted_one_right_after_the_other_lose_nothing() {
     nothing_is_lost(|cluster, nodes| {
@@ -203,7 +204,7 @@ fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
     }
 }
 
-/// As on a busy machine, where all are late at times.
+/// As on a busy machine, where every node is slow at times.
 #[test]
 fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
     let cluster = Cluster::start(3);
@@ -218,7 +219,7 @@ fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
     assert_eq!(cluster.node("b").points("player1"), 5);
 }
 
-/// To end the actors takes longer than to hand them over, and the others wait for neither.
+/// Stopping the actors takes longer than handing them over, and the other nodes wait for neither.
 #[test]
 fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
     let count = at_depth(200, 500, 500);
@@ -234,7 +235,7 @@ fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     let until_left = ended.stderr.rsplit_once("link down");
     let (until_left, _) = until_left.expect("its links end when it has left");
-    // ractor says this of each actor that is stopped.
+    // ractor logs this for each ractor actor that is stopped.
     let stopped = until_left.matches("stopped with no reason").count();
     assert!(stopped < count / 10, "{stopped} actors were stopped");
     let last = format!("player{}", count - 1);
@@ -258,7 +259,8 @@ fn requests_typed_before_the_end_of_the_input_are_all_answered() {
     );
 }
 
-/// Nothing is typed, no signal comes, and the input stays open. (Only a debug build breaks down when it is told to.)
+/// There is no command and no signal, and the input stays open. (Only a debug build supports this
+/// injected failure.)
 #[test]
 #[cfg_attr(not(debug_assertions), ignore)]
 fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {

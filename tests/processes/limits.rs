@@ -1,4 +1,4 @@
-//! Nodes that may use only a part of their machine, as in a container.
+//! Nodes under resource limits, as in a container.
 
 use std::fs;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 
-/// Runs a node to its end, after a line of shell.
+/// Runs a line of shell, and then a node until it exits.
 fn run_after(sandbox: &Sandbox, step: &str, arguments: &[&str]) -> Ended {
     let mut command = sandbox.isolate(Command::new("unshare"));
     command.args(["-m", "sh", "-c", &format!("{step} && exec \"$0\" \"$@\"")]);
@@ -18,13 +18,13 @@ fn run_after(sandbox: &Sandbox, step: &str, arguments: &[&str]) -> Ended {
 fn the_defaults_fit_into_a_container_and_options_still_win() {
     let sandbox = Sandbox::calm();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
-    // The container is in a group with a limit, in a group without one.
+    // The container's cgroup has no limit, but its parent has one.
     fs::create_dir_all(system.join("pod/app")).expect("a folder");
     fs::write(system.join("pod/memory.max"), "1073741824\n").expect("a limit");
     fs::write(system.join("pod/app/memory.max"), "max\n").expect("no limit");
     fs::write(&groups, "0::/pod/app\n").expect("its group");
     let (system, groups) = (system.display(), groups.display());
-    // The node takes the place of the shell, and keeps its number.
+    // The node replaces the shell with `exec`, and keeps its pid.
     let mount = format!(
         "mount --bind '{system}' /sys/fs/cgroup && mount --bind '{groups}' /proc/$$/cgroup"
     );

@@ -1,4 +1,4 @@
-//! Nodes on the library that log as the guide says. Each is the running test itself, started again.
+//! Nodes built on the library that log as the guide recommends. Each re-executes the running test.
 
 use std::env;
 use std::ffi::OsStr;
@@ -19,12 +19,12 @@ use super::own_tls;
 use crate::support::sandbox::{Killed, Sandbox};
 use crate::support::{own, wait_for};
 
-/// Names the node that a process is to run.
+/// The variable that names the node that a process is to run.
 pub(super) const NAME: &str = "LOGGING_NODE";
-/// Names the file of its answers, since its output is broken.
+/// The variable that names the file for the node's answers, since its output may be broken.
 const ANSWERS: &str = "LOGGING_ANSWERS";
 
-/// Where the node listens.
+/// The variable with the node's listen address.
 const LISTEN: &str = "LOGGING_LISTEN";
 
 struct Sum;
@@ -32,9 +32,9 @@ struct Sum;
 #[derive(Serialize, Deserialize)]
 enum Call {
     Add(i64, ReplyTo<i64>),
-    /// Adds 100 after so many milliseconds.
+    /// Adds 100 after that many milliseconds.
     Later(u64, ReplyTo<i64>),
-    /// Blocks its thread for so many milliseconds.
+    /// Blocks its thread for that many milliseconds.
     Block(u64, ReplyTo<i64>),
 }
 
@@ -71,9 +71,13 @@ impl GenServer for Sum {
     }
 }
 
-/// If this process is to run a node, runs it. Each line of the input is a key, to which 1 is added, or a key and a time after which
-/// 100 are added, or `tls` for the program's own TLS, or a key, a time, and `block`: then a handler blocks a worker for that long,
-/// and nobody waits. Each answer is a line of a file.
+/// Runs a node, if this process was started as one. Each line of the input is a command, and each
+/// answer is a line in a file:
+///
+/// - `KEY` adds 1.
+/// - `KEY MS` adds 100 after that time.
+/// - `KEY MS block` makes a handler block a worker for that time, and does not wait for it.
+/// - `tls` tries the application's own TLS.
 pub(super) fn is_node() -> bool {
     let Ok(name) = env::var(NAME) else {
         return false;
@@ -130,7 +134,7 @@ pub(super) struct Logging {
 }
 
 impl Logging {
-    /// Starts the test of that name again, as a node. Its log goes to both ends of `log`.
+    /// Re-executes the named test as a node. `log` holds its standard output and standard error.
     pub(super) fn start(
         sandbox: &Sandbox,
         test: &str,
@@ -139,7 +143,7 @@ impl Logging {
         log: [Stdio; 2],
     ) -> Self {
         let answers = sandbox.path(&format!("answers-{name}"));
-        // The node before may have left some.
+        // An earlier node of that name may have left answers.
         let _ = fs::remove_file(&answers);
         let port = 21_500 + u16::from(name.as_bytes()[0] - b'a');
         let [stdout, stderr] = log;
@@ -162,7 +166,7 @@ impl Logging {
         }
     }
 
-    /// Asks, and returns the answer.
+    /// Sends a line, and returns the answer.
     pub(super) fn ask(&mut self, line: &str) -> String {
         writeln!(self.input, "{line}").expect("the process reads");
         self.asked += 1;
@@ -182,7 +186,7 @@ impl Logging {
     }
 }
 
-/// Both outputs go to the log that the sandbox has for a node.
+/// Sends both outputs to the node's log file in the sandbox.
 pub(super) fn to_file(sandbox: &Sandbox, name: &str) -> [Stdio; 2] {
     let log = sandbox.log_file(name);
     let log = OpenOptions::new().create(true).append(true).open(log);

@@ -1,7 +1,8 @@
-//! Tests with real processes of the built program: what a user does, and what nodes and networks do to him.
+//! End-to-end tests with real processes of the built binary: user actions, node failures and
+//! network faults.
 //!
-//! Every test has its own nodes in its own sandbox (see `support`), so that they run side by side. A failed one shows
-//! what its shells were asked last, and the logs of its nodes.
+//! Every test has its own nodes in its own sandbox (see `support`), so tests run in parallel. A
+//! failed test prints the last exchanges of its shells, and the logs of its nodes.
 
 mod addresses;
 mod attached;

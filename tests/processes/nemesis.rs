@@ -1,4 +1,4 @@
-//! One fault after the other, in a random order, under load; in the end every total must be right.
+//! Injects one random fault after another under load. In the end every total must be right.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,10 +6,10 @@ use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals};
 
-/// The seed of a run that failed, to have its faults again.
+/// The variable with the seed of a failed run, to reproduce its faults.
 const SEED: &str = "STATEKEEPER_TEST_SEED";
 
-/// A small generator of numbers (splitmix64).
+/// A small RNG (splitmix64).
 struct Dice(u64);
 
 impl Dice {
@@ -24,15 +24,15 @@ impl Dice {
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// The process is killed, the others go on, it is started again.
+    /// The process is killed, evicted, and restarted.
     Kill,
-    /// The process is killed and started again at once.
+    /// The process is killed and restarted at once.
     Restart,
-    /// The process is frozen until the others went on without it.
+    /// The process is frozen until it is evicted.
     Freeze,
     /// The process leaves, and a new one of its name joins.
     Leave,
-    /// The actors of some players are killed where they live.
+    /// The actors of some players are killed on their owner.
     KillPlayers,
     /// Some players are given amounts that crash them.
     CrashPlayers,
@@ -93,7 +93,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
                 Fault::KillPlayers => {
                     let node = cluster.node(name);
                     for (player, _) in node.local_players().iter().take(5) {
-                        // It may have moved meanwhile.
+                        // The player may have moved meanwhile.
                         node.ask(&format!("kill {player}"));
                     }
                 }
@@ -106,7 +106,8 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
                     }
                 }
             }
-            // The next fault only comes when all copies are in place: one backup survives one loss.
+            // The next fault waits until all copies are in place, because one backup covers only
+            // one loss.
             cluster.wait_serving();
             load.wait_progress();
         }

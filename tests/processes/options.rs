@@ -1,4 +1,4 @@
-//! The options that all nodes share change by a rolling restart.
+//! A rolling restart changes the cluster config: the options that all nodes share.
 
 use nix::sys::signal::Signal;
 

@@ -1,4 +1,5 @@
-//! A program that makes TLS connections of its own, with another provider than the cluster.
+//! An application that makes its own TLS connections, with another crypto provider than the
+//! cluster.
 
 use std::env;
 use std::ffi::OsStr;
@@ -11,8 +12,8 @@ use super::logging::{Logging, NAME, is_node, to_file};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
-/// Makes a client as programs do, without a word about providers. Returns what its first message begins with, or `free` if the program
-/// can still choose a provider.
+/// Creates a TLS client in the usual way, without naming a provider. Returns the first byte of its
+/// first message, or `free` if the application can still choose a provider.
 pub(super) fn hello() -> String {
     if CryptoProvider::get_default().is_none() {
         return "free".to_owned();
@@ -27,7 +28,7 @@ pub(super) fn hello() -> String {
     format!("{:#x}", message[0])
 }
 
-/// Two nodes that serve as a cluster say this of their own TLS.
+/// Asserts that both nodes of a serving cluster report `expected` for their own TLS.
 fn check(test: &str, expected: &str) {
     let sandbox = Sandbox::calm();
     let envs = [("RUST_LOG", OsStr::new("info"))];
@@ -53,7 +54,7 @@ fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
     }
 }
 
-/// Otherwise a program that installs its own one later would fail.
+/// Otherwise an application that installs its own provider later would fail.
 #[test]
 fn a_node_chooses_no_provider_for_the_whole_process() {
     if !is_node() {

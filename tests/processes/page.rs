@@ -1,4 +1,5 @@
-//! The page of a `--cluster`, in a real browser and by keyboard: it shows the nodes and the players, kills and starts a node, and calls.
+//! The dashboard of a `--cluster`, in a real browser and by keyboard. It shows the nodes and the
+//! players, kills and starts a node, and makes calls.
 
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -12,13 +13,13 @@ use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{PATIENCE, wait_for, wait_until};
 
-/// A key that means something to HTML, to a URL and to a shell.
+/// A key with characters that are special in HTML, in a URL and in a shell.
 const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
 
-/// The states of the nodes, as the page shows them.
+/// The states of the nodes, as the dashboard shows them.
 const STATES: &str = "[...document.querySelectorAll('.node .state')].map(it => it.innerText)";
 
-/// The nodes under whose names the beads of a role are drawn, each once.
+/// The nodes in whose columns the markers (`.bead`) of a role are drawn, each once.
 const COLUMNS_OF: &str = "(role => {
     const box = it => it.getBoundingClientRect(), middle = it => box(it).x + box(it).width / 2;
     const beads = [...document.querySelectorAll('.bead.' + role)];
@@ -47,7 +48,7 @@ fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     browser.wait_text("#trouble", "does not answer");
 }
 
-/// Starts three nodes, and returns the address of their page.
+/// Starts three nodes, and returns the address of their dashboard.
 fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
     let log = File::create(sandbox.log_file("cluster")).expect("a log");
     let mut command = sandbox.command(PROGRAM);
@@ -96,7 +97,8 @@ fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
     assert_eq!(safe.code, Some(0), "{safe:?}");
     browser.tab_to("[aria-label='Kill app_node3']");
     browser.press(Key::ENTER);
-    // The first node may be a keeper as well: a reward that was with the killed node is a suspect, and brings its player to the second.
+    // The first node may be a keeper as well. A reward that was on the killed node is retried as a
+    // possible poison message, which moves its player to the second node.
     browser.wait(&format!("{keepers}.includes('app_node2')"), json!(true));
 
     browser.tab_to("#play");
@@ -104,7 +106,7 @@ fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
 }
 
 fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
-    // JavaScript has no number for 2^53 + 1, nor for three times that.
+    // A JavaScript number cannot represent 2^53 + 1, nor three times that.
     browser.fill("#key", ODD_KEY);
     browser.fill("#body", r#"{"Reward": [9007199254740993]}"#);
     browser.tab_to("#send");
@@ -156,13 +158,15 @@ impl Key {
     const SPACE: Self = Self(" ", 32, " ");
 }
 
-/// A browser with one page, driven over the DevTools protocol. Dropped while a test fails, it shows what it saw last.
+/// A browser with one tab, driven over the DevTools protocol. If dropped while a test fails, it
+/// prints the last value that it saw.
 struct Browser {
     socket: WebSocket<TcpStream>,
-    /// The session with its page; null before there is one.
+    /// The DevTools session of the tab. Null until there is one.
     session: Value,
     count: u64,
-    /// The exceptions of the page and the lines of its console, which also has each failed request and each breach of its policy.
+    /// The tab's exceptions and console lines, which include each failed request and each violation
+    /// of the content security policy.
     complaints: Vec<String>,
     /// The value of the last expression.
     last_seen: Value,
@@ -285,7 +289,7 @@ fn start_chromium(sandbox: &Sandbox) -> (Killed, WebSocket<TcpStream>) {
         "--window-size=1280,900",
     ]);
     if nix::unistd::Uid::effective().is_root() {
-        command.arg("--no-sandbox"); // it does not start as root otherwise
+        command.arg("--no-sandbox"); // Chromium does not start as root otherwise.
     }
     command.arg(format!("--user-data-dir={}", dir.display()));
     command.stdout(Stdio::null()).stderr(Stdio::null());

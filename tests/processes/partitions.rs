@@ -1,4 +1,4 @@
-//! Nodes that live but cannot be heard: frozen processes, and cables that are pulled.
+//! Network partitions and frozen processes: nodes that are alive but unreachable.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
 
-/// Suspicion and lease, and some time for a busy machine: then a node that was cut off has stopped answering.
+/// The failure detector's timeout, the lease, and a margin for a busy machine. After this time, a
+/// partitioned node has stopped answering.
 const SILENT_AFTER: Duration = Duration::from_secs(4);
 
 #[test]
@@ -43,7 +44,7 @@ fn a_node_that_is_frozen_only_for_a_moment_is_not_left_behind() {
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| spec.option("--suspicion", "6000"));
     let before = cluster.node("a").view();
     cluster.stop("b");
-    // A pause, not a wait: shorter than the suspicion.
+    // A deliberate sleep, shorter than the failure detector's timeout.
     thread::sleep(Duration::from_millis(600));
     cluster.cont("b");
     cluster.wait_serving();
@@ -52,9 +53,10 @@ fn a_node_that_is_frozen_only_for_a_moment_is_not_left_behind() {
     assert_eq!((after.cluster, after.epoch), (before.cluster, before.epoch));
 }
 
-/// Nodes on machines of their own that serve as one cluster; none where that is not permitted.
+/// A serving cluster with each node on its own machine. None if network namespaces are not
+/// permitted.
 fn machines(names: &[&str]) -> Option<(Namespaces, Cluster)> {
-    // What is under way when a cable is pulled waits that long, and the shell with it.
+    // When a machine is unplugged, its pending requests wait this long, and block the shell.
     let patience = |spec: Spec| spec.option("--call-timeout", "4000");
     Cluster::on_machines(names, patience)
         .inspect_err(|reason| skipped("network namespaces, which need root", reason))
@@ -178,7 +180,8 @@ fn the_smaller_part_of_five_waits_while_the_larger_one_goes_on() {
     };
     let a = cluster.node("a");
     let mut players = load::players("player", 24);
-    // What has its actor and its only backup in the smaller part is lost when that is given up.
+    // A player whose actor and only backup are in the minority is lost when the minority is
+    // evicted.
     players.retain(|player| a.points(player) == 0 && cluster.whereis("a", player).keeper != "b");
     let book = Load::run(&cluster, &names, &players, |load| {
         for (one, others) in [("a", ["c", "d", "e"]), ("b", ["c", "d", "e"])] {

@@ -1,4 +1,5 @@
-//! Players while all nodes live: one actor each in the whole cluster, and what happens when it crashes.
+//! Players in a healthy cluster: each has one actor in the whole cluster, which restarts after a
+//! crash.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -96,7 +97,7 @@ fn a_crash_is_reported_to_the_node_that_asked() {
             "{crash}"
         );
         assert_eq!(other.reward(&player, 1), "6");
-        // The first request ever crashes: there is nothing to go back to.
+        // The very first request crashes, so there is no earlier state to restart from.
         let crash = node.ask(&format!("reward_player {newborn} x"));
         assert!(
             crash.starts_with("** CRASH ") && crash.contains("0 + x"),
@@ -123,7 +124,7 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
                 let crash = node.ask(&format!("reward_player {bad} x"));
                 assert!(crash.starts_with("** CRASH "), "{crash}");
             }
-            // With a pause before each restart it would take minutes.
+            // With a backoff before each restart, this would take minutes.
             assert!(begun.elapsed() < Duration::from_secs(10));
         });
         assert!(failures(&book).is_empty(), "{:?}", failures(&book));
@@ -202,7 +203,7 @@ fn with_two_backups_a_player_survives_two_nodes_at_once() {
     for player in &players {
         assert_eq!(cluster.node("a").reward(player, 5), "5");
     }
-    // Both at the same moment: neither helps to replace the other.
+    // Both fail at the same moment, so neither helps to replace the other.
     for name in ["a", "b"] {
         cluster.stop(name);
     }

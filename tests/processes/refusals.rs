@@ -1,4 +1,4 @@
-//! What users type that cannot be done: one line that says what to do, and nothing changes.
+//! Invalid shell input gets a one-line error with advice, and changes nothing.
 
 use std::fs;
 use std::io::Write;
@@ -98,11 +98,11 @@ fn a_command_that_cannot_be_understood_is_explained() {
     }
     assert!(a.lines("help").len() >= 11, "every command has its line");
     assert!(a.lines("help reward_player").len() > 1);
-    // Blank lines and comments are no commands: nothing is said.
+    // Empty lines and comments are not commands, and print nothing.
     for line in ["", "   ", "# a comment", "% another"] {
         assert_eq!(a.lines(line), [""; 0], "{line:?}");
     }
-    // A line that is far too long is one command like any other.
+    // A line that is far too long gets one answer, like any other command.
     assert!(a.ask(&"x".repeat(2 << 20)).starts_with("error: "));
     assert_eq!(a.ask("nodes"), "(none)");
 }

@@ -1,16 +1,16 @@
-//! Players that nobody asks for a while go to rest, and wake where they are asked next.
+//! Passivation: an idle player is passivated, and activated again on the node that calls it next.
 
 use crate::support::cluster::Cluster;
 use crate::support::node::{Node, short};
 use crate::support::sandbox::Sandbox;
 use crate::support::{wait_for, wait_until};
 
-/// Three nodes whose players go to rest soon.
+/// Three nodes with a short idle timeout.
 fn drowsy(sandbox: Sandbox) -> Cluster {
     Cluster::start_with(sandbox, 3, |spec| spec.option("--idle", "300"))
 }
 
-/// The nodes of the records of a player at rest; none if it is not.
+/// The nodes that hold the records of a passivated player. None if it is not passivated.
 fn at_rest(node: &Node, player: &str) -> Option<Vec<String>> {
     let line = node.ask(&format!("whereis {player}"));
     let rest = line.strip_prefix("node (at rest) keeper ")?;
@@ -32,7 +32,7 @@ fn an_idle_player_rests_in_two_records_and_wakes_where_it_is_asked() {
         assert_eq!(keepers.len(), 2, "{player} is kept by {keepers:?}");
         assert_eq!(c.reward(&player, 1), (6 + number).to_string());
     }
-    // A player that is asked stays awake, and lives where it was asked.
+    // A player that keeps being called stays active, on the node that called it.
     let at = wait_for("player0 is awake", || {
         c.points("player0");
         c.whereis("player0")
@@ -99,7 +99,7 @@ fn where_too_many_players_are_awake_some_rest_and_new_ones_are_refused_where_too
     wait_until("there is room again", || b.reward("newcomer", 1) == "1");
 }
 
-/// Each leaves a record of its first request, which failed.
+/// Each player leaves a record of its first request, which failed.
 #[test]
 fn players_that_only_ever_crashed_are_too_many_at_some_time_as_well() {
     let cluster = Cluster::start_with(Sandbox::calm(), 2, |spec| {

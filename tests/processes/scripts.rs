@@ -1,5 +1,5 @@
-//! Commands from a pipe or a file: a script sees by the exit code whether all went well, and finds results alone on
-//! standard output.
+//! Commands from a pipe or a file: the exit code reports failures, and standard output carries only
+//! results.
 
 use std::fs::{File, OpenOptions};
 use std::process::Stdio;

@@ -1,4 +1,5 @@
-//! One name for all replicas of a service, with an address for each: `tasks.NAME` in Docker Swarm, headless services in Kubernetes.
+//! DNS discovery, with one name that resolves to all replicas of a service: `tasks.NAME` in Docker
+//! Swarm, headless services in Kubernetes.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -10,10 +11,11 @@ use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// Each replica finds the addresses of the service in an order of its own.
+/// Each replica resolves the addresses of the service in a different order.
 const ORDERS: [[usize; 4]; 4] = [[1, 0, 2, 3], [0, 1, 2, 3], [3, 2, 1, 0], [2, 3, 0, 1]];
 
-/// A machine of its own, with a replica called `app`. It knows the addresses of the service `tasks` that it was last told.
+/// A machine with a replica called `app`. It resolves the service `tasks` to the addresses that it
+/// was last given.
 struct Replica {
     machine: Sandbox,
     name: String,
@@ -38,7 +40,7 @@ impl Replica {
         fs::write(self.machine.path("hosts"), String::from_iter(lines)).expect("a file");
     }
 
-    /// A command that asks no name server.
+    /// A command that uses only the hosts file, and no DNS server.
     fn command(&self) -> Command {
         let (hosts, names) = (self.machine.path("hosts"), self.machine.path("names"));
         fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
@@ -62,7 +64,7 @@ impl Replica {
             .args(["--listen", &self.machine.addr(21_500).to_string()])
             .arg("--cookie-file")
             .arg(cookie)
-            // The replicas wait a second for folders that are gone, not a minute.
+            // The replicas wait a second for missing stores, not a minute.
             .env("STATEKEEPER_POWER_CUTS", "1000")
             .stdin(Stdio::null())
             .stderr(log);
@@ -85,7 +87,7 @@ impl Replica {
     }
 }
 
-/// The secret that all replicas share; none where they cannot have names of their own.
+/// The secret that all replicas share. None if they cannot have their own hosts files.
 fn cookie(replica: &Replica) -> Option<TempPath> {
     replica.know(&[]);
     let mut trial = replica.command();
@@ -134,7 +136,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
         replicas.iter().for_each(|replica| replica.know(&addresses));
     };
     for replica in &mut replicas {
-        // At first, the name leads to itself only.
+        // At first, the name resolves only to the replica itself.
         replica.know(&[replica.address()]);
         replica.start(&cookie, &by_number);
     }
@@ -151,7 +153,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
         assert_eq!(replica.reward(), total, "{} has its own", replica.name);
     }
 
-    // One after the other is killed, and another one comes, with a name and an address of its own.
+    // Each replica in turn is killed, and replaced by one with a new name and address.
     for number in 0..3 {
         drop(replicas.remove(0).process.take());
         replicas.push(Replica::new(&format!("d{number}")));
@@ -163,7 +165,8 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
         }
     }
 
-    // Two at once: the last one goes on with their successors, since the option gives the disks of the others up.
+    // Replace two at once. The last replica continues with their successors, since
+    // `--give-up-after` gives up on their disks.
     replicas.truncate(1);
     for number in 0..2 {
         replicas.push(Replica::new(&format!("e{number}")));

@@ -1,4 +1,5 @@
-//! Nodes as services: without a terminal, looked after by systemd, and known by their log alone.
+//! Nodes as services: without a terminal, supervised by systemd, and observed only through their
+//! logs.
 
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
@@ -11,7 +12,7 @@ use crate::support::cluster::Cluster;
 use crate::support::sandbox::{Killed, PROGRAM, Sandbox};
 use crate::support::{PATIENCE, wait_for, wait_until};
 
-/// Starts a node with the log of a service, and nothing to read.
+/// Starts a node that logs like a service, and has no input.
 fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> Killed {
     let mut command = sandbox.command(PROGRAM);
     let log = fs::File::create(sandbox.log_file(name)).expect("a log");
@@ -116,7 +117,7 @@ fn one_outage_can_be_told_from_the_log_alone() {
     told("b@");
     told(" joined");
     wait_until("all serve", || a.view().state == "serving");
-    // Frozen, they cannot be told from nodes whose cable was cut.
+    // Frozen nodes are indistinguishable from partitioned ones.
     cluster.stop("a");
     cluster.stop("b");
     told("this node answers nobody: it has no majority, and waits for a@");

@@ -14,18 +14,18 @@ use crate::support::cluster::Cluster;
 use crate::support::sandbox::{Ended, Killed, PROGRAM, Sandbox, is_running};
 use crate::support::{wait_for, wait_until};
 
-/// A terminal program with a shell in it, which starts one command.
+/// A terminal emulator that runs a shell.
 struct Window {
     program: Killed,
     /// The keys that the test types go in here.
     keys: ChildStdin,
-    /// What it has shown.
+    /// The file with the terminal's output.
     log: PathBuf,
 }
 
 impl Window {
     fn open(sandbox: &Sandbox, title: &str) -> Self {
-        // `script` is the terminal program: the only one that has the other end of the pseudo terminal.
+        // `script` is the terminal emulator. Only it holds the master end of the pseudo terminal.
         let log = sandbox.log_file(title);
         let mut command = undisturbed(sandbox, "script");
         command
@@ -42,8 +42,8 @@ impl Window {
         write!(self.keys, "{line}\r").expect("keys to press");
     }
 
-    /// Types a line, and waits until the terminal shows that text after it. To count a text does not do: a shell draws a line that it
-    /// wraps in pieces, and some letters twice.
+    /// Types a line, and waits until the terminal shows that text after it. Counting occurrences
+    /// would not work: a shell draws a wrapped line in pieces, and some letters twice.
     fn answers(&mut self, line: &str, text: &str) {
         let before = fs::read_to_string(&self.log).unwrap_or_default().len();
         self.line(line);
@@ -53,7 +53,7 @@ impl Window {
         });
     }
 
-    /// Quits the terminal program: the system hangs the terminal up.
+    /// Kills the terminal emulator, so that the kernel hangs up the terminal.
     fn close(&mut self) {
         self.program.0.kill().expect("a child to kill");
     }
@@ -71,7 +71,7 @@ fn send(process: u32, signal: Signal) {
     signal::kill(process, signal).expect("a signal to a process of this test");
 }
 
-/// Asks a node that has no shell.
+/// Runs a command in a node that has no shell.
 fn ask(sandbox: &Sandbox, name: &str, line: &str) -> Ended {
     sandbox.run(&["--remsh", name, "--eval", line], "")
 }
@@ -135,7 +135,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
     }
     windows.iter_mut().for_each(Window::close);
     wait_until("all have left", || a.view().members == ["a"]);
-    // Alone, it would answer nobody.
+    // A sole member would not serve.
     cluster.add_as(cluster.spec("b").option("--connect", "a"));
     cluster.wait_serving();
     for name in names {
@@ -160,7 +160,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
         let view = a.view();
         view.members == ["a", "b", "c"] && view.state == "serving"
     });
-    // It cannot hand over to nodes that are frozen.
+    // The node cannot hand over to frozen nodes.
     cluster.stop("a");
     cluster.stop("b");
     let begun = Instant::now();
@@ -232,7 +232,7 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
     let cluster = Cluster::calm(2);
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
-    // Who writes to the terminal in the background is stopped, too.
+    // Also stop background jobs that write to the terminal.
     window.line("stty tostop");
     let script = format!(
         "CARGO_TARGET_DIR={} {}",
@@ -247,7 +247,7 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
             sandbox.log("window").contains(&format!("--remsh {node}@"))
         });
         assert_eq!(ask(sandbox, node, "reward_player p 5").code, Some(0));
-        // In the foreground it goes on, and Ctrl-C ends it.
+        // The node keeps running in the foreground, and Ctrl-C ends it.
         window.answers(
             &format!("fg; echo {node} $?"),
             &format!(" {node} --connect a"),

@@ -1,4 +1,4 @@
-//! How the program and its script start and end: arguments, exit codes, and what goes where.
+//! How the binary and `start.sh` start and exit: arguments, exit codes, and output streams.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -14,13 +14,13 @@ use nix::unistd::Pid;
 use crate::support::sandbox::{Ended, Killed, PROGRAM, Sandbox, is_running, run};
 use crate::support::{cluster::Cluster, wait_for, wait_until};
 
-/// Dates the last build before or after all sources.
+/// Sets the time of the last build, to make it older or newer than all sources.
 fn date_build(target: &Path, time: SystemTime) {
     let stamp = File::create(target.join("release/.statekeeper-built")).expect("a stamp");
     stamp.set_modified(time).expect("its date");
 }
 
-/// A target directory in which the program of this test is the one that is built, after all sources.
+/// A target directory with the binary under test as an up-to-date build.
 pub(super) fn built(sandbox: &Sandbox) -> PathBuf {
     let target = sandbox.path("target");
     fs::create_dir_all(target.join("release")).expect("a directory");
@@ -29,10 +29,11 @@ pub(super) fn built(sandbox: &Sandbox) -> PathBuf {
     target
 }
 
-/// Puts a copy of a program in the place of another one, as cargo does: a new file gets the name.
+/// Replaces an executable with a copy of another, as cargo does: by renaming a new file.
 ///
-/// Another process writes it. If this one did, a process that another test starts meanwhile would have the file open as well, and a file
-/// that somebody may write cannot be run ("Text file busy").
+/// A child process writes the copy. If this process did, a child that another test forks meanwhile
+/// would inherit the open file, and a file that is open for writing cannot be executed ("Text file
+/// busy").
 fn install(program: impl AsRef<Path>, path: &Path) {
     let new = path.with_extension("new");
     let mut install = Command::new("install");
@@ -45,7 +46,7 @@ pub(super) fn start_sh() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("start.sh")
 }
 
-/// start.sh, with the program of this test, and with a script in place of cargo.
+/// `start.sh`, with the binary under test, and with a script in place of cargo.
 struct Starter {
     sandbox: Arc<Sandbox>,
     target: PathBuf,
@@ -73,19 +74,19 @@ impl Starter {
         self.sandbox.path("cargo-calls")
     }
 
-    /// How often cargo was called since the last time.
+    /// How often cargo was called since the last call of this method.
     fn builds(&self) -> usize {
         let calls = fs::read_to_string(self.calls()).unwrap_or_default();
         let _ = fs::remove_file(self.calls());
         calls.lines().count()
     }
 
-    /// Puts a program in place that tells how it was called, and ends.
+    /// Replaces the binary with a script that prints its arguments and exits.
     fn replace_program(&self, says: &str) {
         self.script("target/release/statekeeper", &format!("echo {says} \"$@\""));
     }
 
-    /// As `git pull` does.
+    /// Makes the build older than the sources, as `git pull` does.
     fn make_stale(&self) {
         date_build(&self.target, SystemTime::UNIX_EPOCH);
     }
@@ -176,7 +177,8 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
         let pid = Pid::from_raw(i32::try_from(service.0.id()).expect("a number"));
         signal::kill(pid, Signal::SIGTERM).expect("a signal to a child");
     }
-    // Each starts again as soon as it has ended, as a service manager does: the last one does not wait long for another.
+    // Restart each node as soon as it exits, as a service manager does. The last one does not wait
+    // long for a peer.
     let mut ending: Vec<_> = names.iter().zip(&mut services).collect();
     wait_until("all services are restarted", || {
         ending.retain_mut(|(name, service)| {
@@ -284,7 +286,8 @@ fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_s
         .trim_end()
         .split_once("To build the new one: ")
         .expect("a command");
-    // An operator types this command in another folder, and without the variables of the service.
+    // An operator types this command in another directory, and without the variables of the
+    // service.
     let mut typed = starter.command("sh");
     typed
         .args(["-c", command])
@@ -337,7 +340,7 @@ fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
     let node = Killed(node.spawn().expect("the program starts"));
     let guardian = || wait_for("a guardian", || guardian_of(node.0.id()));
     let first = guardian();
-    // This one is no guardian.
+    // This executable cannot act as a guardian.
     install("/bin/sleep", &program);
     signal::kill(Pid::from_raw(first), Signal::SIGKILL).expect("a guardian to kill");
     wait_until("it is gone", || guardian_of(node.0.id()) != Some(first));
@@ -476,14 +479,14 @@ fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
         .kill()
         .and_then(|()| parent.0.wait())
         .expect("a child to kill");
-    // Whoever adopts them may not wait for them: a zombie has ended, too.
+    // The process that adopts the nodes may not reap them, so a zombie counts as ended.
     let state = |pid: &u32| fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let ended = |pid: &u32| !is_running(*pid) || state(pid).contains(") Z ");
     wait_until("no node outlives its parent", || {
         processes.iter().all(ended)
     });
 
-    // The next one begins empty like the first, and does not look for it.
+    // The next cluster starts empty like the first, and does not look for the first.
     let next = sandbox.run(&["--cluster", "3"], "reward_player player1 5\n");
     assert_eq!(next.stdout, "5\n");
     assert!(!next.stderr.contains("lost"), "{next:?}");
@@ -562,7 +565,7 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
         lines.next().expect("an answer").expect("text")
     };
     assert_eq!(ask("reward_player player1 5"), "5");
-    // The banner tells whom to kill.
+    // The banner names the pid to kill.
     let log = sandbox.log("cluster");
     let (_, banner) = log.split_once(" serve as one cluster: ").expect("a banner");
     let (_, number) = banner.split_once(", app_node2@").expect("its name");

@@ -12,7 +12,7 @@ use crate::support::sandbox::{Ended, PROGRAM, Sandbox};
 
 type Res = Result<(), BoxError>;
 
-/// Runs the option in a sandbox of its own, in which it must create nothing, not even a cookie.
+/// Runs the option in a separate sandbox, in which it must create nothing, not even a cookie.
 fn export_stores(dirs: &[&Path]) -> Ended {
     let sandbox = Sandbox::new();
     let dirs = dirs.iter().map(|dir| dir.to_str().expect("a text"));

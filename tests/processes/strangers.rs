@@ -1,4 +1,4 @@
-//! Names, ports and secrets that do not fit, and whoever else knocks at a node's port.
+//! Conflicting names and ports, wrong cookies, and unauthenticated connections to a node's port.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,7 +15,7 @@ use crate::support::node::Node;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::wait_until;
 
-/// An attempt to connect ends within 5 s; a busy machine may be late.
+/// A connection attempt times out within 5 s. The remainder is a margin for a busy machine.
 const REFUSED_WITHIN: Duration = Duration::from_secs(8);
 
 fn cookie(sandbox: &Sandbox, name: &str, secret: &str, mode: u32) -> PathBuf {
@@ -29,7 +29,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("a path in ASCII")
 }
 
-/// Connects in vain; why not.
+/// Asserts that `connect` fails in time, and returns the error.
 #[track_caller]
 fn refused(node: &Node, peer: &str) -> String {
     let asked = Instant::now();
@@ -150,14 +150,14 @@ fn a_peer_with_another_cookie_is_refused_with_the_reason_on_both_sides() {
     }
 }
 
-/// Advice to forget it would lose what it holds.
+/// Advice to forget that node would lose its data.
 #[test]
 fn nodes_that_wait_for_one_with_another_cookie_say_so() {
     let cluster = Cluster::empty(Sandbox::new());
     let secret = "another secret of the same length!";
     let other = cookie(&cluster.sandbox, "other", secret, 0o600);
     let spec = |name| cluster.spec(name).option("--connect", "a,b,c");
-    // If c came later, the others would not wait for it: it would not run yet.
+    // If c started later, the others would not wait for it, because it would not be running yet.
     let c = cluster.add_as(spec("c").option("--cookie-file", text(&other)));
     let mut nodes = cluster.add_all([spec("a"), spec("b")]);
     nodes.push(c);
@@ -177,7 +177,7 @@ fn nodes_that_wait_for_one_with_another_cookie_say_so() {
     }
 }
 
-/// Two rounds: all nodes learn the new secret, then all forget the old one.
+/// Cookie rotation in two rounds: all nodes add the new secret, then all remove the old one.
 #[test]
 fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
     let (old, new) = (
@@ -217,7 +217,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
     assert!(refused(&cluster.add_as(spec), "a").contains("cookie"));
 }
 
-/// Connections that say nothing, half a TLS handshake, or nonsense.
+/// The connections send nothing, half a TLS handshake, or garbage.
 #[test]
 fn a_flood_of_strangers_keeps_nobody_out_and_takes_no_memory() {
     let cluster = Cluster::calm(2);
@@ -227,7 +227,7 @@ fn a_flood_of_strangers_keeps_nobody_out_and_takes_no_memory() {
     let mut open = std::collections::VecDeque::new();
     for n in 0..8_000 {
         let mut stream = TcpStream::connect(a.addr()).expect("a connection");
-        // The node may have hung up already.
+        // The node may have closed the connection already.
         let _ = stream.write_all(messages[n % messages.len()]);
         open.push_back(stream);
         if open.len() > 500 {
@@ -249,25 +249,25 @@ fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
     let cluster = Cluster::empty(Sandbox::calm());
     let a = cluster.add("a");
     assert!(refused(&a, "nobody").contains("no node nobody has run on this machine"));
-    // Nobody listens there.
+    // Nothing listens there.
     let free = cluster.sandbox.addr(21_600);
     assert!(refused(&a, &format!("b@{free}")).contains("cannot reach"));
-    // Somebody listens there, and never says a word.
+    // A listener that never responds.
     let silent = TcpListener::bind(cluster.sandbox.addr(21_601)).expect("a free port");
     let addr = silent.local_addr().expect("its address");
     assert!(refused(&a, &format!("b@{addr}")).contains("cannot reach"));
-    // Somebody answers there, and is no node.
+    // A listener that responds, but is not a node.
     let server = TcpListener::bind(cluster.sandbox.addr(21_602)).expect("a free port");
     let addr = server.local_addr().expect("its address");
     let stranger = std::thread::spawn(move || {
         let (mut stream, _) = server.accept().expect("a connection");
-        // It may hang up at the first byte.
+        // The node may close the connection at the first byte.
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
         let _ = stream.read(&mut [0; 1024]);
     });
     assert!(refused(&a, &format!("b@{addr}")).contains("no statekeeper node"));
     stranger.join().expect("the stranger ends");
-    // A node is there, of another name.
+    // A node with another name.
     let b = cluster.add("b");
     assert_eq!(b.view().state, "alone");
     assert!(refused(&a, &format!("c@{}", b.addr())).contains("is called b@"));
@@ -287,7 +287,7 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
         b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
         &[0; 4096],
         &[0xff; 4096],
-        // Lengths that no frame has, as 32 and as 64 bits.
+        // Invalid frame lengths, as 32 and as 64 bits.
         &[0x7f, 0xff, 0xff, 0xff, 1, 2, 3],
         &[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 2, 3],
         &garbage,
@@ -299,12 +299,12 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
             stream
                 .set_write_timeout(Some(Duration::from_secs(5)))
                 .expect("a timeout");
-            // It hangs up as soon as it knows enough.
+            // The node closes the connection as soon as it detects the garbage.
             let _ = stream.write_all(message);
             open.push(stream);
         }
     }
-    // While these are open, the node goes on, also with newcomers.
+    // While these connections are open, the node keeps serving and admits newcomers.
     assert_eq!(a.reward("player1", 1), "6");
     assert_eq!(b.reward("player1", 1), "7");
     let c = cluster.add("c");
@@ -318,7 +318,8 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
 fn a_second_node_of_the_same_name_is_not_taken_in() {
     let cluster = Cluster::calm(2);
     let sandbox = &cluster.sandbox;
-    // The registry keeps such nodes apart on one machine: this one has another.
+    // The registry prevents duplicate names on one machine, so this node gets another data
+    // directory.
     let mut command = sandbox.command(PROGRAM);
     let addr = sandbox.addr(21_800);
     command.args([

@@ -1,4 +1,5 @@
-//! Words in the place of a node's name that start no node: `help`, `status`, `completions`, `replay`. And variables that say nothing.
+//! The subcommands that start no node: `help`, `status`, `completions`, `replay`. Also empty
+//! environment variables.
 
 use std::process::Command;
 

@@ -9,7 +9,7 @@ use crate::support::cluster::Cluster;
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{PATIENCE, wait_until};
 
-/// A node in a terminal of its own.
+/// A node in its own terminal.
 struct Terminal {
     session: PtySession,
     name: String,
@@ -20,7 +20,7 @@ impl Terminal {
         Self::run(sandbox, name, &[&[name], options].concat())
     }
 
-    /// A shell in a node that runs already.
+    /// A shell attached to a running node.
     fn attach(sandbox: &Sandbox, name: &str) -> Self {
         Self::run(sandbox, name, &["--remsh", name])
     }
@@ -33,7 +33,7 @@ impl Terminal {
             .strip_ansi_escape_codes(true);
         let mut session =
             spawn_with_options(command, options).expect("the program starts in a terminal");
-        // A test that fails does not wait for a graceful end.
+        // A failing test does not wait for a graceful shutdown.
         session.process_mut().set_kill_timeout(Some(0));
         Self {
             session,
@@ -49,7 +49,7 @@ impl Terminal {
             .unwrap_or_else(|e| panic!("'{text}' never came: {e}"))
     }
 
-    /// Waits for the prompt of the `number`th line; what came before it.
+    /// Waits for the prompt of the `number`th line, and returns the output before it.
     #[track_caller]
     fn prompt(&mut self, number: u32) -> String {
         let name = self.name.clone();
@@ -77,7 +77,7 @@ impl Terminal {
         self.keys(&format!("{line}\r"));
     }
 
-    /// Waits for the end of the process; its exit code.
+    /// Waits for the process to exit, and returns its exit code.
     fn end(mut self) -> i32 {
         let rest = self.session.exp_eof().expect("the end of the output");
         match self.session.process().wait() {
@@ -148,7 +148,7 @@ fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
     terminal.keys("reward_player player1 5");
     terminal.expect("reward_player player1 5");
     terminal.control('c');
-    // The line ends, and only then comes a new prompt: every key shows the old one again.
+    // Wait for the end of the line before the new prompt, because every key redraws the old prompt.
     terminal.expect("\r\n");
     terminal.prompt(1);
     terminal.line("nodes");
@@ -189,7 +189,7 @@ fn the_history_lasts_across_starts() {
     terminal.prompt(2);
     terminal.line("nodes");
     terminal.prompt(3);
-    // Two up: the line before the last.
+    // Arrow up twice: the line before the last.
     terminal.keys("\u{1b}[A\u{1b}[A");
     terminal.expect("help forget");
     terminal.line("");
@@ -265,7 +265,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
 
     let mut terminal = Terminal::attach(&cluster.sandbox, "c");
     terminal.prompt(1);
-    // Three up: what was typed in the shell before.
+    // Arrow up three times: a line from the previous shell.
     terminal.keys("\u{1b}[A\u{1b}[A\u{1b}[A");
     terminal.expect("reward_player scrooge 5");
     terminal.line("");

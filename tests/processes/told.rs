@@ -1,4 +1,4 @@
-//! What the log of a node tells somebody who was not there.
+//! A node's log must be enough to reconstruct what happened.
 
 use std::ffi::OsStr;
 
@@ -10,7 +10,7 @@ use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
-/// A service: its log is all that there is.
+/// A service, whose only output is its log.
 fn service(cluster: &Cluster, name: &str) -> Spec {
     let spec = cluster.spec(name).flag("--no-shell");
     spec.option("--connect", "a,b,s")
@@ -55,7 +55,7 @@ fn the_log_of_a_service_has_its_release_and_options_first_and_the_handover_last(
     let last = lines.last().expect("a line");
     assert!(last.contains("has handed everything over to a@"), "{text}");
 
-    // The next process knows how this one ended.
+    // The next process reports how this one ended.
     let service = cluster.restart(&service);
     wait_until("it has joined again", joined);
     assert!(!log().contains("was killed"), "{}", log());
@@ -132,7 +132,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
 fn a_node_whose_process_did_not_run_says_so() {
     let cluster = Cluster::start(2);
     cluster.stop("a");
-    // This takes longer than what a node tells.
+    // This takes longer than the shortest stall that a node logs.
     cluster.wait_state("b", "suspended");
     cluster.cont("a");
     wait_until("it says that it was stopped", || {

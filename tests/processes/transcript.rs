@@ -7,7 +7,8 @@ use crate::support::cluster::Cluster;
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
 
-/// Three nodes as `start.sh NAME` starts them, without any option; and the host in their names.
+/// Starts three nodes as `start.sh NAME` does, without options. Returns the first node, and the
+/// host in their names.
 fn three_terminals(cluster: &Cluster) -> (Arc<Node>, String) {
     let names = ["app_node1", "app_node2", "app_node3"];
     let first = cluster.add_all(names.map(Spec::new)).swap_remove(0);
@@ -93,7 +94,7 @@ fn one_connect_to_any_member_connects_all() {
             node.name()
         );
     }
-    // Once more does no harm.
+    // `connect` is idempotent.
     assert_eq!(cluster.node("d").ask("connect a"), "true");
     cluster.wait_serving();
 }

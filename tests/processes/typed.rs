@@ -1,4 +1,4 @@
-//! What people type or paste: it rewards the player that they mean, or none.
+//! Typed and pasted input rewards the intended player, or none.
 
 use crate::support::cluster::Cluster;
 use crate::support::load;

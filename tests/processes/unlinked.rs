@@ -1,4 +1,5 @@
-//! A node that waits for others says why they are not there, to its clients and in its log, and what to do about it.
+//! A node that waits for peers reports why it has no link to them, and what to do, both to its
+//! clients and in its log.
 
 use std::fs;
 use std::net::TcpListener;
@@ -13,7 +14,7 @@ use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// What the node answers while it waits, once that has this text in it.
+/// Waits until the node refuses with an error that contains this text, and returns the error.
 fn refused(node: &Node, text: &str) -> String {
     wait_for(&format!("{} says '{text}'", node.name()), || {
         let refused = node.reward("player1", 1);
@@ -74,7 +75,7 @@ fn each_reason_has_its_own_advice() {
     }
 }
 
-/// Names are looked up in a file of this test alone.
+/// The test has its own `nsswitch.conf`, which resolves names from files only.
 #[test]
 fn a_mistyped_host_is_called_by_its_name() {
     let sandbox = Sandbox::new();
@@ -111,7 +112,7 @@ fn a_mistyped_host_is_called_by_its_name() {
     );
 }
 
-/// How many handshakes a node has refused, or was refused, for their cookie or their name.
+/// How many of a node's handshakes have failed, in either direction, because of a cookie or a name.
 fn refusals(node: &Node) -> u64 {
     let counters = node.lines("counters");
     let counted = counters.iter().filter_map(|line| {

@@ -1,4 +1,4 @@
-//! A node whose files are on volumes, with the rights that platforms give them.
+//! A node whose files are on volumes, with the permissions that container platforms set.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 
-/// Does what Kubernetes does to a folder and its files at each mount: it opens them to a group.
+/// Makes a directory and its files accessible to the group, as Kubernetes does at each mount.
 fn mount(folder: &Path) {
     let open = |path: &Path, mode| {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("its mode");
@@ -26,7 +26,7 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
         let ended = sandbox.run(&["a"], "nodes\n");
         assert_eq!(ended.code, Some(0), "life {life}: {ended:?}");
         let told = ended.stderr.matches("has taken that right away").count();
-        // Of the cookie, and of the data.
+        // One message for the cookie, and one for the data directory.
         assert_eq!(told, if life == 1 { 0 } else { 2 }, "{ended:?}");
         let data = sandbox.path("run");
         let files = fs::read_dir(&data).expect("its data").count();

@@ -1,4 +1,4 @@
-//! The door for HTTP of the node program: its options, its connections, its alarms, and its log.
+//! The HTTP API of the binary: its options, connections, alarms and log.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,7 +15,8 @@ use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// The rest of the first line in the log of that node that has this text.
+/// Waits for a line with this text in the node's log, and returns what follows the text in the
+/// first such line.
 fn logged(sandbox: &Sandbox, node: &str, text: &str) -> String {
     wait_for(&format!("{node} logs '{text}'"), || {
         let log = sandbox.log(node);
@@ -24,7 +25,7 @@ fn logged(sandbox: &Sandbox, node: &str, text: &str) -> String {
     })
 }
 
-/// Runs a line in the shell of the system, and returns its output.
+/// Runs a line in the system shell, and returns its output.
 fn sh(line: &str) -> String {
     let ran = Command::new("sh")
         .args(["-c", line])
@@ -44,7 +45,7 @@ fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
     response.ok().map(|it| it.status)
 }
 
-/// Two nodes that serve. The first one has a door.
+/// Two serving nodes. The first one has the HTTP API.
 fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
     let cluster = Cluster::empty(Sandbox::calm());
     let first = options(

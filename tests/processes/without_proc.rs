@@ -1,4 +1,4 @@
-//! Nodes without `/proc`. Macs have none, and some containers neither.
+//! Nodes without `/proc`, as on macOS and in some containers.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,15 @@ use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// A place where processes find nothing in `/proc`. The path of its data is too long for the address of a socket.
+/// An environment with an empty `/proc`. The path of its data directory is too long for a socket
+/// address.
 struct Place {
     sandbox: Sandbox,
     data: PathBuf,
 }
 
 impl Place {
-    /// None if this system does not permit it, which is said.
+    /// Returns None, and reports the test as skipped, if this system does not permit the mount.
     fn new() -> Option<Self> {
         let sandbox = Sandbox::new();
         let data = sandbox.path(&"long".repeat(30));
@@ -31,7 +32,7 @@ impl Place {
         None
     }
 
-    /// A program that a shell starts after the line `before`.
+    /// A command that runs the shell line `before`, and then `program`.
     fn command(&self, before: &str, program: &str) -> Command {
         let mut command = self.sandbox.isolate(Command::new("unshare"));
         let line = format!("mount -t tmpfs none /proc && {before} && exec \"$0\" \"$@\"");
@@ -40,7 +41,8 @@ impl Place {
         command
     }
 
-    /// Starts nodes that have no input. Only their guardians can tell that one of them has crashed: the lease is too long.
+    /// Starts nodes that get no commands. Their lease is so long that only their guardians can
+    /// report a crash.
     fn start(&self, before: &str, arguments: &[&str], input: Stdio) -> Killed {
         let log = File::options()
             .create(true)
@@ -64,12 +66,12 @@ impl Place {
         Killed(command.spawn().expect("the program starts"))
     }
 
-    /// What a node answers, once it has an answer.
+    /// Retries a command on a node until it succeeds, and returns the answer.
     fn ask(&self, node: &str, line: &str) -> String {
         self.run(&["--remsh", node, "--eval", line])
     }
 
-    /// What the program says, once it succeeds.
+    /// Retries the binary until it succeeds, and returns its output.
     fn run(&self, arguments: &[&str]) -> String {
         wait_for(&format!("{arguments:?} succeeds"), || {
             let mut command = self.command("true", PROGRAM);
@@ -79,7 +81,7 @@ impl Place {
         })
     }
 
-    /// The process of a node, as its file names it.
+    /// The pid of a node, from its file.
     fn process(&self, node: &str) -> i32 {
         let files = fs::read_dir(&self.data).expect("the data").flatten();
         let is_its = |path: &PathBuf| {
@@ -93,7 +95,7 @@ impl Place {
     }
 }
 
-/// Whether a process ignores a signal, as our own `/proc` tells.
+/// Whether a process ignores a signal, according to the test's own `/proc`.
 fn ignores(process: i32, signal: Signal) -> bool {
     let status = fs::read_to_string(Path::new("/proc").join(process.to_string()).join("status"));
     let status = status.expect("it runs");
@@ -125,7 +127,7 @@ fn services_without_proc_find_each_other_and_ignore_what_they_were_told_to() {
     assert_eq!(place.ask("a", "reward_player player1 5"), "5");
     assert_eq!(place.ask("b", "reward_player player1 1"), "6");
     assert!(ignores(place.process("a"), Signal::SIGHUP));
-    // Whoever runs this test may ignore it, too.
+    // The process that runs this test may ignore the signal, too.
     let own = process::id().try_into().expect("a number");
     let usual = ignores(own, Signal::SIGHUP);
     assert_eq!(ignores(place.process("b"), Signal::SIGHUP), usual);

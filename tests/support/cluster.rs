@@ -1,4 +1,4 @@
-//! Several nodes, joined.
+//! A test cluster: starts, kills, freezes and restarts nodes, and waits for their views.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// No nodes yet.
+    /// A cluster without nodes.
     pub(crate) fn empty(sandbox: Sandbox) -> Self {
         Self {
             sandbox: Arc::new(sandbox),
@@ -29,22 +29,22 @@ impl Cluster {
         }
     }
 
-    /// `count` nodes that serve as one cluster.
+    /// Starts `count` nodes, and waits until they serve as one cluster.
     pub(crate) fn start(count: u8) -> Self {
         Self::start_with(Sandbox::new(), count, |spec| spec)
     }
 
-    /// The same, for a test in which no node dies.
+    /// Like `start`, with long failure detection timeouts, for a test in which no node dies.
     pub(crate) fn calm(count: u8) -> Self {
         Self::start_with(Sandbox::calm(), count, |spec| spec)
     }
 
-    /// The same, without guardians: when a node is killed, nobody can tell that from a loss of its machine.
+    /// Like `start`, without guardians: a killed node is indistinguishable from a lost machine.
     pub(crate) fn unguarded(count: u8) -> Self {
         Self::start_with(Sandbox::new(), count, |spec| spec.flag("--no-guardian"))
     }
 
-    /// The same, each with further options.
+    /// Like `start`, with further options for each node.
     pub(crate) fn start_with(sandbox: Sandbox, count: u8, options: impl Fn(Spec) -> Spec) -> Self {
         let cluster = Self::empty(sandbox);
         let names: Vec<String> = (b'a'..)
@@ -62,10 +62,10 @@ impl Cluster {
         cluster
     }
 
-    /// The same, each on a machine of its own, whose cables can be pulled.
+    /// Like `start`, with each node in its own network namespace, so that nodes can be partitioned.
     ///
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit network namespaces.
     pub(crate) fn on_machines(
         names: &[&str],
         options: impl Fn(Spec) -> Spec,
@@ -92,24 +92,24 @@ impl Cluster {
         Ok((machines, cluster))
     }
 
-    /// The node of that name, with a port of its own.
+    /// The spec for the node of that name, with its own port.
     pub(crate) fn spec(&self, name: &str) -> Spec {
         let port = PORT + u16::from(name.as_bytes()[0] - b'a');
         Spec::new(name).listen(self.sandbox.addr(port))
     }
 
-    /// Starts one more node, which is connected to none.
+    /// Starts one more node, without connecting it.
     pub(crate) fn add(&self, name: &str) -> Arc<Node> {
         self.add_as(self.spec(name))
     }
 
-    /// Starts a node; in place of the one that had its name, if there was one.
+    /// Starts a node. It replaces any earlier node of that name.
     pub(crate) fn add_as(&self, spec: Spec) -> Arc<Node> {
         let mut added = self.add_all([spec]);
         added.pop().expect("one node")
     }
 
-    /// Starts nodes side by side, and waits until all of them listen.
+    /// Starts nodes in parallel, and waits until all of them listen.
     #[track_caller]
     pub(crate) fn add_all(&self, specs: impl IntoIterator<Item = Spec>) -> Vec<Arc<Node>> {
         let start = |spec| {
@@ -130,40 +130,40 @@ impl Cluster {
         node.unwrap_or_else(|| panic!("no node is called {name}"))
     }
 
-    /// Those that run, sorted by name.
+    /// The running nodes, sorted by name.
     pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
         lock(&self.nodes).values().cloned().collect()
     }
 
-    /// Kills a node's process without any warning.
+    /// Kills a node's process with SIGKILL.
     pub(crate) fn kill9(&self, name: &str) -> Arc<Node> {
         let node = self.take(name);
         node.kill9();
         node
     }
 
-    /// Takes note that a node has ended, or will.
+    /// Removes a node that has exited, or will, from the running nodes.
     pub(crate) fn take(&self, name: &str) -> Arc<Node> {
         let node = lock(&self.nodes).remove(name);
         node.unwrap_or_else(|| panic!("no node is called {name}"))
     }
 
-    /// Starts a node that was killed once more: the same name and address, a new life.
+    /// Restarts a dead node as a new incarnation, with the same name and address.
     pub(crate) fn restart(&self, dead: &Node) -> Arc<Node> {
         self.add_as(dead.spec.clone())
     }
 
-    /// Freezes a node's process: to the others it is silent, its connections stay.
+    /// Freezes a node's process with SIGSTOP. The node is silent, but its connections stay open.
     pub(crate) fn stop(&self, name: &str) {
         self.node(name).signal(Signal::SIGSTOP);
     }
 
-    /// Thaws it.
+    /// Resumes a frozen node.
     pub(crate) fn cont(&self, name: &str) {
         self.node(name).signal(Signal::SIGCONT);
     }
 
-    /// Waits until all nodes that run serve, all of them in one cluster.
+    /// Waits until all running nodes serve as one cluster.
     #[track_caller]
     pub(crate) fn wait_serving(&self) {
         let names: Vec<String> = lock(&self.nodes).keys().cloned().collect();
@@ -171,7 +171,7 @@ impl Cluster {
         self.wait_members(&names);
     }
 
-    /// Waits until these nodes serve, and are the members of their cluster.
+    /// Waits until these nodes serve, and are the only members of their cluster.
     #[track_caller]
     pub(crate) fn wait_members(&self, names: &[&str]) {
         let nodes: Vec<Arc<Node>> = names.iter().map(|name| self.node(name)).collect();
@@ -193,7 +193,8 @@ impl Cluster {
         wait_until(&format!("{name} is {state}"), || node.view().state == state);
     }
 
-    /// Creates players on the node `owner` until there is one whose keeper is on `keeper`; its name.
+    /// Creates players on the node `owner` until one has its keeper on `keeper`, and returns its
+    /// name.
     #[track_caller]
     pub(crate) fn player_on(&self, owner: &str, keeper: &str) -> String {
         let node = self.node(owner);
@@ -212,7 +213,7 @@ impl Cluster {
         panic!("none of 1000 players has its keeper on {keeper}");
     }
 
-    /// Where a player is, as `name` tells.
+    /// Locates a player through the node `name`.
     #[track_caller]
     pub(crate) fn whereis(&self, name: &str, player: &str) -> Whereis {
         let node = self.node(name);

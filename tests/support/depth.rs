@@ -1,10 +1,11 @@
-//! How thorough the tests are, as the variable `TEST_DEPTH` says: `quick` (if it is not set) for daily work, `merge` for every
-//! change, `nightly` for a machine that has the night. At each depth every test runs; what differs is how much of it.
+//! The variable `TEST_DEPTH` sets how thorough the tests are: `quick` (the default) for daily work,
+//! `merge` for every change, `nightly` for long runs. Every test runs at each depth; only the
+//! amount of work differs.
 
-/// The value for the depth that is asked for.
+/// The value for the current depth.
 ///
 /// # Panics
-/// There is no such depth.
+/// `TEST_DEPTH` has an unknown value.
 pub(crate) fn at_depth<T>(quick: T, merge: T, nightly: T) -> T {
     match std::env::var("TEST_DEPTH").as_deref() {
         Err(_) | Ok("quick") => quick,

@@ -1,6 +1,6 @@
-//! The only source of chance: splitmix64, from the seed.
+//! A seeded RNG (splitmix64), the only source of randomness.
 
-/// A sequence of numbers that is the same for the same seed.
+/// A deterministic RNG: the same seed gives the same sequence.
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(u64);
 
@@ -16,7 +16,7 @@ impl Dice {
         x ^ (x >> 31)
     }
 
-    /// A number from `low` up to and without `high`.
+    /// A number in `low..high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.roll() % (high - low).max(1)
     }

@@ -1,4 +1,5 @@
-//! Real Erlang nodes, with an epmd of their own. They are those of the `PATH`: put another release first to test with that.
+//! Real Erlang nodes, with a private epmd. Erlang comes from the `PATH`: put another release first
+//! to test with that.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -13,7 +14,8 @@ use super::sandbox::{Killed, Sandbox};
 use super::skipped::skipped;
 use super::{PATIENCE, wait_for};
 
-/// Reads expressions, and writes the value of each in one line. An exception is `{Class, Reason}`.
+/// An Erlang loop that reads expressions, and prints each value on one line. An exception prints as
+/// `{Class, Reason}`.
 const EVALUATE: &str = r#"io:setopts([{encoding, unicode}]),
     (fun Next(Before) ->
         {ok, Expressions, _} = case io:parse_erl_exprs('') of {ok, _, _} = Read -> Read; _ -> halt() end,
@@ -22,7 +24,7 @@ const EVALUATE: &str = r#"io:setopts([{encoding, unicode}]),
         Next(After)
     end)([])."#;
 
-/// Whether that program is on the `PATH`. If not, says that the test is skipped.
+/// Whether that program is on the `PATH`. If not, reports the test as skipped.
 pub(crate) fn has(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_there = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
@@ -39,18 +41,19 @@ pub(crate) fn write_cookie(path: &Path, secret: &str) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
 }
 
-/// An epmd that only one test knows.
+/// An epmd that is private to one test.
 pub(crate) struct Epmd {
     pub(crate) port: u16,
     process: Option<Killed>,
 }
 
 impl Epmd {
-    /// None if there is no Erlang: then the test is skipped.
+    /// Returns None, and skips the test, if Erlang is not installed.
     pub(crate) fn start() -> Option<Self> {
         (has("erl") && has("epmd")).then(|| {
             wait_for("an epmd gets a port", || {
-                // The system gives no connection such a port, so it stays free while this epmd is stopped.
+                // The port is below the ephemeral range, so it stays free while this epmd is
+                // stopped.
                 let port = rand::random_range(10_000..20_000);
                 drop(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?);
                 let process = Some(spawn_epmd(port)?);
@@ -72,7 +75,8 @@ impl Epmd {
         names(self.port).is_some_and(|names| names.contains(&format!("name {name} at")))
     }
 
-    /// A program of Erlang that sees only this epmd and that sandbox, and listens on loopback.
+    /// A command for an Erlang program that sees only this epmd and that sandbox, and listens on
+    /// loopback.
     pub(crate) fn command(&self, sandbox: &Sandbox, program: &str) -> Command {
         let mut command = sandbox.command(program);
         let flags = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}";
@@ -82,11 +86,12 @@ impl Epmd {
         command
     }
 
-    /// Starts an Erlang node. It has the cookie in the sandbox's home, which it makes if there is none.
+    /// Starts an Erlang node. It uses the cookie in the sandbox's home, and creates one if there is
+    /// none.
     pub(crate) fn shell(&self, sandbox: &Sandbox, name: &str, options: &[&str]) -> Shell {
         let log = File::create(sandbox.log_file(name)).expect("a log");
         let mut command = self.command(sandbox, "erl");
-        // A scheduler that spins would take the processor from the other tests.
+        // A busy-waiting scheduler would take CPU time from the other tests.
         command.args(["+S", "1", "+sbwt", "none", "-noshell"]);
         command.args([
             if name.contains('.') {
@@ -113,9 +118,9 @@ impl Epmd {
     }
 }
 
-/// None if it ends, since another program has taken the port.
+/// Returns None if epmd exits because another program has taken the port.
 fn spawn_epmd(port: u16) -> Option<Killed> {
-    // Erlang asks for a node at the address of its host.
+    // Erlang looks up a node at the address of its host.
     let host = gethostname::gethostname().to_string_lossy().into_owned();
     let found = (host.split('.').next().unwrap_or_default(), 0).to_socket_addrs();
     let own = found.into_iter().flatten().find(SocketAddr::is_ipv4);
@@ -138,7 +143,7 @@ fn names(port: u16) -> Option<String> {
     Some(String::from_utf8_lossy(&names).into_owned())
 }
 
-/// An Erlang node that evaluates what it is given, and remembers its variables.
+/// An Erlang node that evaluates expressions, and keeps its variable bindings.
 pub(crate) struct Shell {
     stdin: ChildStdin,
     lines: Receiver<String>,
@@ -146,7 +151,8 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    /// The value of these expressions. A report of the node, such as one about a wrong frame, comes in its place.
+    /// The value of these expressions. If the node logs a report, such as one about a bad frame,
+    /// that is returned instead.
     #[track_caller]
     pub(crate) fn ask(&mut self, expressions: &str) -> String {
         writeln!(self.stdin, "{expressions}.").expect("erl runs");

@@ -1,4 +1,4 @@
-//! A client of the door for HTTP: one request on each connection, and it blocks.
+//! A blocking client of the HTTP API, with one request per connection.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,13 +9,13 @@ use super::PATIENCE;
 use super::node::Spec;
 use super::sandbox::{Sandbox, run};
 
-/// The token of all doors in the tests.
+/// The HTTP token of all nodes in the tests.
 pub(crate) const TOKEN: &str = "the-token-of-the-tests";
 
 /// The name in the certificate of the tests.
 pub(crate) const SITE: &str = "game.example";
 
-/// A request that has the token, unless a test changes that.
+/// A request. It carries the token, unless a test changes that.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) method: String,
@@ -24,17 +24,17 @@ pub(crate) struct Request {
     body: Vec<u8>,
 }
 
-/// A response. Its body is still to be read.
+/// A response whose body has not been read yet.
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) status: u16,
-    /// With names in lower case.
+    /// The names are in lower case.
     headers: Vec<(String, String)>,
     socket: BufReader<TcpStream>,
 }
 
 impl Request {
-    /// From method and target: `GET /readyz`.
+    /// Creates a request from its method and target, such as `GET /readyz`.
     pub(crate) fn new(line: &str) -> Self {
         let (method, target) = line.split_once(' ').expect("a method and a target");
         let request = Self {
@@ -77,7 +77,7 @@ impl Request {
             head += &format!("{name}: {value}\r\n");
         }
         head += &format!("content-length: {}\r\n\r\n", self.body.len());
-        // A server may answer before it has read everything.
+        // A web server may respond before it has read the whole request.
         let sent = socket.write_all(&[head.as_bytes(), &self.body].concat());
         Response::read(BufReader::new(socket)).map_err(|error| sent.err().unwrap_or(error))
     }
@@ -103,7 +103,7 @@ impl Response {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// The next piece of the body. Empty at its end.
+    /// The next chunk of the body. Empty at its end.
     pub(crate) fn piece(&mut self) -> io::Result<String> {
         let is_chunked = self.header("transfer-encoding") == Some("chunked");
         let len = match is_chunked {
@@ -122,7 +122,7 @@ impl Response {
         Ok(piece)
     }
 
-    /// The rest of the body.
+    /// The remainder of the body.
     pub(crate) fn text(&mut self) -> io::Result<String> {
         let mut text = String::new();
         loop {
@@ -133,18 +133,18 @@ impl Response {
         }
     }
 
-    /// The same as JSON. Null if it is none.
+    /// The remainder of the body as JSON. Null if it is not JSON.
     pub(crate) fn json(&mut self) -> io::Result<Value> {
         Ok(serde_json::from_str(&self.text()?).unwrap_or_default())
     }
 }
 
-/// Where the door of the node of that name listens.
+/// The address of the named node's HTTP API.
 pub(crate) fn door(sandbox: &Sandbox, name: &str) -> SocketAddr {
     sandbox.addr(21580 + u16::from(name.as_bytes()[0] - b'a'))
 }
 
-/// Gives a node its [`door`], with [`TOKEN`].
+/// Enables a node's HTTP API at [`door`], with [`TOKEN`].
 pub(crate) fn with_door(sandbox: &Sandbox, spec: Spec) -> Spec {
     let (file, addr) = (sandbox.path("token"), door(sandbox, spec.short()));
     if !file.exists() {

@@ -1,4 +1,5 @@
-//! Clients that never rest, and the book that is kept of what they were told.
+//! A load generator: clients that call continuously, and a ledger of their replies that is checked
+//! for linearizability.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,14 +13,14 @@ use super::depth::at_depth;
 use super::node::{Gone, Node, lock};
 use super::wait_until;
 
-/// Between two requests of one client, in milliseconds: all tests share the machine.
+/// The pause between two requests of one client, since all tests share the machine.
 fn pause() -> Duration {
     Duration::from_millis(at_depth(20, 2, 2))
 }
 
-/// Before a client that was refused tries again.
+/// The backoff before a client retries after a refusal.
 const RETRY: Duration = Duration::from_millis(50);
-/// The answers to a request that was not carried out.
+/// The answers to a request that was not executed.
 const REFUSALS: [&str; 6] = [
     "error: suspended: ",
     "error: this node is alone: ",
@@ -28,12 +29,12 @@ const REFUSALS: [&str; 6] = [
     "error: refused, something may be lost",
     "** CRASH ",
 ];
-/// What the error of a node says that does not know whether it did.
+/// Marks the error of a node that does not know whether the request was executed.
 const UNKNOWN: &str = "the outcome is unknown";
-/// What a late retry says whose answer is forgotten: that tells no total either.
+/// Marks the error of a late retry whose reply has left the dedup window. It gives no total either.
 const FORGOTTEN: &str = "carried out, but the answer is lost";
 
-/// One request, and what came of it.
+/// One request and its outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct Reward {
     /// The node that was asked.
@@ -49,15 +50,15 @@ pub(crate) struct Reward {
 pub(crate) enum Outcome {
     /// The player's new total.
     Total(i64),
-    /// Not carried out, and why not.
+    /// Not executed, with the reason.
     Refused(String),
-    /// No answer: carried out, or not.
+    /// No result: the request may or may not have been executed.
     Unknown(String),
-    /// What must never be answered.
+    /// An answer that must never be given.
     Wrong(String),
 }
 
-/// Clients at work.
+/// A running load.
 #[derive(Debug)]
 pub(crate) struct Load<'a> {
     cluster: &'a Cluster,
@@ -67,8 +68,8 @@ pub(crate) struct Load<'a> {
 }
 
 impl<'a> Load<'a> {
-    /// Runs one client at each of `nodes` while `disturb` does its worst; then checks what the players' totals
-    /// have become. The book of all requests.
+    /// Runs one client at each of `nodes` while `disturb` injects faults, and then checks the
+    /// answers. Returns the ledger of all requests.
     #[track_caller]
     pub(crate) fn run(
         cluster: &'a Cluster,
@@ -83,7 +84,7 @@ impl<'a> Load<'a> {
             stop: AtomicBool::new(false),
         };
         thread::scope(|scope| {
-            // Also when `disturb` fails: the scope waits for the clients.
+            // Stop the clients also if `disturb` panics, because the scope waits for them.
             let _stopped = Stopped(&load.stop);
             for (number, node) in nodes.iter().enumerate() {
                 let load = &load;
@@ -98,13 +99,14 @@ impl<'a> Load<'a> {
         book
     }
 
-    /// Waits until the clients of some node got on: a hundred acknowledged requests from now on.
+    /// Waits until the clients make progress: a hundred more acknowledged requests, on any nodes.
     #[track_caller]
     pub(crate) fn wait_progress(&self) {
         self.wait_acknowledged(100, |_| true);
     }
 
-    /// Waits for `more` requests that are asked from now on and acknowledged; at `TEST_DEPTH=quick`, for a fifth of them.
+    /// Waits until `more` new requests that match `which` are acknowledged. At `TEST_DEPTH=quick`,
+    /// a fifth of them suffices.
     #[track_caller]
     pub(crate) fn wait_acknowledged(&self, more: usize, which: impl Fn(&Reward) -> bool) {
         let more = more / at_depth(5, 1, 1);
@@ -128,7 +130,7 @@ impl<'a> Load<'a> {
         });
     }
 
-    /// Asks one node, whatever process has its name, for one reward after the other.
+    /// Sends one reward after another to the node of that name, across its restarts.
     fn client(&self, number: usize, name: &str) {
         for round in number.. {
             if self.stop.load(Ordering::Relaxed) {
@@ -193,7 +195,7 @@ pub(crate) fn reward(node: &Node, player: &str, amount: i64) -> Reward {
     }
 }
 
-/// What an answer means.
+/// Classifies an answer.
 pub(crate) fn outcome_of(answer: &str) -> Outcome {
     if let Ok(total) = answer.parse() {
         return Outcome::Total(total);
@@ -210,11 +212,12 @@ pub(crate) fn outcome_of(answer: &str) -> Outcome {
     }
 }
 
-/// Checks that the answers fit one order of all requests, which agrees with the clock: a linearizable counter.
+/// Checks that each player is a linearizable counter: the answers fit one order of all requests
+/// that respects real time.
 ///
-/// Every acknowledged reward took its player from `total - amount` to `total`. So these spans are disjoint, what is
-/// between them was given by requests without an answer, and a request that was asked after another one's answer has
-/// the higher total.
+/// Every acknowledged reward took its player from `total - amount` to `total`. So these spans are
+/// disjoint, and only unanswered requests can fill the gaps between them. A request that was sent
+/// after another's answer has the higher total.
 #[track_caller]
 fn check(book: &[Reward]) {
     for (player, rewards) in by_player(book) {
@@ -255,7 +258,7 @@ fn check(book: &[Reward]) {
     }
 }
 
-/// What each player of the book can have now.
+/// The range of possible totals for each player in the ledger.
 fn expected(book: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
     let range = |(player, rewards): (&str, Vec<&Reward>)| {
         let acknowledged: i64 = rewards
@@ -271,7 +274,7 @@ fn expected(book: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
     by_player(book).into_iter().map(range).collect()
 }
 
-/// Checks the totals of all players of the book, as `node` tells them.
+/// Checks the totals that `node` reports for all players in the ledger.
 #[track_caller]
 pub(crate) fn check_totals(book: &[Reward], node: &Node) {
     for (player, expected) in expected(book) {
@@ -308,7 +311,7 @@ fn by_player(book: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
 mod tests {
     use super::*;
 
-    /// A book of rewards of one player: amount and outcome, asked one after the other.
+    /// A ledger of sequential rewards of one player, from their amounts and outcomes.
     fn book(rewards: &[(i64, Outcome)]) -> Vec<Reward> {
         let start = Instant::now();
         let at = |number: u32| start + number * Duration::from_secs(1);

@@ -1,8 +1,8 @@
-//! What the kernel says of the memory of a process.
+//! Reads the memory use of a process from `/proc`.
 
 use std::{fs, io};
 
-/// Reads how many bytes a process has: now (`VmRSS`), or at most since it started (`VmHWM`).
+/// The resident memory of a process in bytes: current (`VmRSS`) or peak (`VmHWM`).
 pub(crate) fn bytes(pid: u32, which: &str) -> io::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let mut lines = status.lines();

@@ -1,5 +1,5 @@
-//! What the tests with real processes share: nodes of the built program, each a process of its own, in a sandbox
-//! that no other test and no user's node sees.
+//! The harness of the process tests. Each node is a process of the built binary, in a sandbox that
+//! isolates it from other tests and from the user's nodes.
 //!
 //! ```text
 //!   Cluster ──► Node ──► a process: lines in, lines out, the log to a file
@@ -25,12 +25,12 @@ pub(crate) mod skipped;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long anything is waited for: far more than it takes, since the machine may be busy.
+/// The timeout of every wait. It is far more than needed, since the machine may be busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-/// How often a condition is looked at that nobody announces.
+/// The polling interval for conditions.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Waits until `condition` holds; fails with `what` if it never does.
+/// Waits until `condition` holds. On a timeout, panics with `what`.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
@@ -49,7 +49,7 @@ pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) 
     }
 }
 
-/// Waits until `look` finds something; fails with `what` if it never does.
+/// Waits until `look` returns a value. On a timeout, panics with `what`.
 #[track_caller]
 pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let mut found = None;

@@ -1,4 +1,5 @@
-//! Network namespaces: machines of one's own, joined by a switch whose cables can be pulled. They need root.
+//! Simulates machines and network partitions, with network namespaces that a bridge connects. Needs
+//! root.
 //!
 //! ```text
 //!   machine a           machine b           machine c       one node each, at 10.77.0.1, .2, .3
@@ -6,8 +7,8 @@
 //!      └───── pa ──────────┴── pb ──────────────┘ pc        in the switch: a bridge
 //! ```
 //!
-//! Each is the namespace of a process that does nothing but wait for the end of its input: nothing has a name that
-//! others could see, and nothing is left behind, however the test ends.
+//! Each namespace belongs to a process that only waits for the end of its input. So no namespace
+//! has a name that others could see, and nothing is left behind, however the test ends.
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -16,7 +17,7 @@ use std::process::{Command, Stdio};
 
 use super::sandbox::Killed;
 
-/// Machines on one network. Dropped, they are removed.
+/// Machines on one network. Dropping this removes them.
 #[derive(Debug)]
 pub(crate) struct Namespaces {
     switch: Machine,
@@ -30,10 +31,10 @@ struct Machine {
 }
 
 impl Namespaces {
-    /// One machine for each of `names`.
+    /// Creates one machine for each of `names`.
     ///
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit network namespaces.
     pub(crate) fn new(names: &[&str]) -> Result<Self, String> {
         let switch = Machine::start("switch")?;
         switch.ip("link add bridge type bridge")?;
@@ -55,7 +56,7 @@ impl Namespaces {
         Ok(Self { switch, machines })
     }
 
-    /// Pulls the cable of a machine: packets vanish, nobody is told.
+    /// Unplugs a machine: its packets are dropped silently.
     pub(crate) fn cut(&self, name: &str) {
         let port = port(name);
         self.switch
@@ -63,7 +64,7 @@ impl Namespaces {
             .expect("a cable to pull");
     }
 
-    /// Plugs it in again.
+    /// Plugs a machine in again.
     pub(crate) fn heal(&self, name: &str) {
         let port = port(name);
         self.switch
@@ -71,15 +72,15 @@ impl Namespaces {
             .expect("a cable to plug in");
     }
 
-    /// Breaks the way between two machines, while everybody else hears both.
+    /// Partitions two machines from each other. All others still reach both.
     pub(crate) fn cut_between(&self, one: &str, other: &str) {
         self.cut_from(one, other);
         self.cut_from(other, one);
     }
 
-    /// Breaks one direction: what `from` sends to `to` vanishes, nobody is told.
+    /// Blocks one direction: packets from `from` to `to` are dropped silently.
     pub(crate) fn cut_from(&self, from: &str, to: &str) {
-        // To a hardware address that nobody has.
+        // Send them to a MAC address that no machine has.
         let to = self.address(to);
         let entry = format!("neigh replace {to} lladdr 02:00:00:00:00:01 dev eth0 nud permanent");
         self.machine(from)
@@ -87,19 +88,19 @@ impl Namespaces {
             .expect("a neighbour to misplace");
     }
 
-    /// Repairs it.
+    /// Heals the partition between two machines.
     pub(crate) fn heal_between(&self, one: &str, other: &str) {
         self.heal_from(one, other);
         self.heal_from(other, one);
     }
 
-    /// Repairs one direction.
+    /// Unblocks one direction.
     pub(crate) fn heal_from(&self, from: &str, to: &str) {
         let entry = format!("neigh del {} dev eth0", self.address(to));
         self.machine(from).ip(&entry).expect("a neighbour to find");
     }
 
-    /// Gives a machine another address, as a network does that numbers its machines anew.
+    /// Gives a machine another address, as when a network is renumbered.
     pub(crate) fn renumber(&self, name: &str, number: u8) {
         let machine = self.machine(name);
         machine.ip("addr flush dev eth0").expect("an old address");
@@ -107,7 +108,7 @@ impl Namespaces {
         machine.ip(&new).expect("a new address");
     }
 
-    /// The address that a machine has at first.
+    /// The initial address of a machine.
     pub(crate) fn address(&self, name: &str) -> Ipv4Addr {
         let number = self
             .machines
@@ -138,11 +139,11 @@ impl Machine {
         let mut holder = Killed(command.spawn().map_err(|e| format!("unshare: {e}"))?);
         let said = |pipe: Option<&mut dyn Read>| {
             let mut said = String::new();
-            // What is no text is no reason to fail.
+            // Output that is not UTF-8 is no reason to fail.
             let _ = pipe.map(|pipe| pipe.read_to_string(&mut said));
             said.trim().to_owned()
         };
-        // The end comes when `cat` takes the shell's place, or with a failure.
+        // The output ends when `cat` replaces the shell, or on a failure.
         if said(holder.0.stdout.as_mut().map(|pipe| pipe as &mut dyn Read)) == "here" {
             return Ok(Self {
                 name: name.to_owned(),
@@ -162,7 +163,7 @@ impl Machine {
         format!("/proc/{}/ns/net", self.pid())
     }
 
-    /// Runs `ip` in it.
+    /// Runs `ip` in this machine's namespace.
     fn ip(&self, arguments: &str) -> Result<(), String> {
         let mut command = enter(&self.file(), "ip");
         let output = command.args(arguments.split(' ')).output();
@@ -175,7 +176,8 @@ impl Machine {
     }
 }
 
-/// A command that runs in the network namespace of that file; its process becomes the program.
+/// A command that runs in the network namespace of that file. `nsenter` execs the program, so the
+/// pid stays the same.
 pub(crate) fn enter(file: &str, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nsenter");
     command.arg(format!("--net={file}")).arg(program);

@@ -1,4 +1,4 @@
-//! One node: a process of the built program, and its shell.
+//! One node under test: a process of the built binary, driven through its shell.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -18,20 +18,20 @@ use super::sandbox::{Killed, PROGRAM, Sandbox};
 use super::{PATIENCE, wait_for};
 use super::{memory, namespaces};
 
-/// How many exchanges of its shell a failed test shows.
+/// How many shell exchanges a failed test prints.
 const EXCHANGES_SHOWN: usize = 40;
 
-/// How a node is started; the same again when it is restarted.
+/// How a node is started, and restarted.
 #[derive(Clone, Debug)]
 pub(crate) struct Spec {
     pub(crate) name: String,
-    /// The program that it runs.
+    /// The executable.
     pub(crate) program: PathBuf,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) options: Vec<String>,
-    /// The variables that it gets beside those of the sandbox.
+    /// Environment variables in addition to those of the sandbox.
     pub(crate) env: Vec<(String, String)>,
-    /// The file of the network namespace that it runs in.
+    /// The file of the node's network namespace.
     pub(crate) namespace: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Spec {
         self
     }
 
-    /// The same node, run by another program.
+    /// The same node, with another executable.
     pub(crate) fn program(mut self, program: &Path) -> Self {
         self.program = program.to_owned();
         self
@@ -94,7 +94,8 @@ impl Spec {
         if let Some(addr) = self.listen {
             command.arg("--listen").arg(addr.to_string());
         }
-        // On every second node, players share actors: nobody can tell.
+        // On every second node, players share ractor actors. This must make no observable
+        // difference.
         if self.short().bytes().last().is_some_and(|b| b % 2 == 0) {
             command.arg("--share-actors");
         }
@@ -102,23 +103,23 @@ impl Spec {
     }
 }
 
-/// The node's process has ended, or ended before it answered.
+/// The node's process exited before it answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gone;
 
-/// A running node. Dropped, its process is killed.
+/// A running node. Dropping it kills its process.
 pub(crate) struct Node {
     pub(crate) spec: Spec,
     pid: u32,
     process: Mutex<Killed>,
     shell: Mutex<Shell>,
-    /// The last exchanges, for a test that fails.
+    /// The last exchanges, printed if the test fails.
     shown: Arc<Mutex<VecDeque<String>>>,
-    /// Its log outlives it.
+    /// Keeps the sandbox, which holds the node's log, alive.
     _sandbox: Arc<Sandbox>,
 }
 
-/// The writing end of a shell. The reading end is told who waits.
+/// The writing end of a shell. It passes each pending question to the reader thread.
 struct Shell {
     stdin: Option<ChildStdin>,
     waiting: Sender<Question>,
@@ -127,12 +128,12 @@ struct Shell {
 
 struct Question {
     line: String,
-    /// The number of the line, which every line of its answer has in front.
+    /// The number of the input line, which prefixes every line of its answer.
     number: u64,
     answer: Sender<Answer>,
 }
 
-/// All lines of an answer, or those up to the end of the process.
+/// All lines of an answer, or the lines until the process exited.
 struct Answer {
     lines: Vec<String>,
     ended: bool,
@@ -156,7 +157,8 @@ impl Node {
             .expect("a log file");
         let mut command = spec.command(sandbox);
         if spec.has_shell() {
-            // Its answers are all in one place, errors as well, and show where they end.
+            // In this mode, answers and errors go to one stream, and the last line of each is
+            // marked.
             command.arg("--concurrent");
         }
         let mut child = command
@@ -199,7 +201,7 @@ impl Node {
             .expect("this node was told where to listen")
     }
 
-    /// Types a line, and waits for the lines that it is answered with.
+    /// Types a line, and waits for the lines of its answer.
     pub(crate) fn try_ask(&self, line: &str) -> Result<Vec<String>, Gone> {
         let Answer { lines, ended } = self.exchange(line)?;
         if ended { Err(Gone) } else { Ok(lines) }
@@ -207,14 +209,14 @@ impl Node {
 
     fn exchange(&self, line: &str) -> Result<Answer, Gone> {
         let (answer, answers) = channel();
-        // One question at a time: the shell would answer others meanwhile, in any order.
+        // One question at a time, because the shell would answer concurrent ones in any order.
         let mut shell = lock(&self.shell);
         {
             shell.asked += 1;
             let number = shell.asked;
             let text = format!("{line}\n");
             let stdin = shell.stdin.as_mut().ok_or(Gone)?;
-            // Nobody reads any more once the process has ended.
+            // The write fails once the process has exited.
             stdin
                 .write_all(text.as_bytes())
                 .and_then(|()| stdin.flush())
@@ -240,14 +242,14 @@ impl Node {
         }
     }
 
-    /// The lines that a command is answered with.
+    /// The lines of a command's answer.
     #[track_caller]
     pub(crate) fn lines(&self, line: &str) -> Vec<String> {
         let lines = self.try_ask(line);
         lines.unwrap_or_else(|Gone| panic!("{} ended, and did not answer '{line}'", self.name()))
     }
 
-    /// The one line that a command is answered with.
+    /// The answer to a command, which must be one line.
     #[track_caller]
     pub(crate) fn ask(&self, line: &str) -> String {
         match <[String; 1]>::try_from(self.lines(line)) {
@@ -259,7 +261,7 @@ impl Node {
         }
     }
 
-    /// Types a line that ends the shell; the one line that it says to that.
+    /// Types a command that ends the shell, and returns its final output.
     #[track_caller]
     pub(crate) fn last_words(&self, line: &str) -> String {
         match self.exchange(line) {
@@ -289,7 +291,7 @@ impl Node {
         View::of(&self.lines("view"))
     }
 
-    /// Where a player is; none if the node cannot tell now, or there is no such player.
+    /// Locates a player. None if the node cannot answer now, or there is no such player.
     pub(crate) fn whereis(&self, player: &str) -> Option<Whereis> {
         Whereis::of(&self.ask(&format!("whereis {player}")))
     }
@@ -307,10 +309,11 @@ impl Node {
         lines.into_iter().map(player).collect()
     }
 
-    /// Sends a signal. After SIGSTOP it waits for the stop, since the threads of a busy machine run on for a moment.
+    /// Sends a signal. After SIGSTOP, waits until all threads have stopped, since they can run on
+    /// for a moment on a busy machine.
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.pid).expect("a process number"));
-        // The process is ours and not waited for yet: the number is still its own.
+        // The child has not been reaped, so its pid cannot have been reused.
         signal::kill(pid, signal).expect("a signal to a child");
         let is_stopped = |thread: fs::DirEntry| {
             let status = fs::read_to_string(thread.path().join("status"));
@@ -324,12 +327,12 @@ impl Node {
         }
     }
 
-    /// How many bytes of memory its process has.
+    /// The resident memory of the process, in bytes.
     pub(crate) fn memory(&self) -> u64 {
         memory::bytes(self.pid, "VmRSS").expect("it runs")
     }
 
-    /// The process that watches this one.
+    /// The pid of the node's guardian.
     #[track_caller]
     pub(crate) fn guardian(&self) -> Pid {
         let processes = fs::read_dir("/proc").expect("the processes").flatten();
@@ -346,7 +349,7 @@ impl Node {
         Pid::from_raw(pids.find(is_guardian).expect("a guardian"))
     }
 
-    /// Kills the process, without any warning, and waits for its end.
+    /// Kills the process with SIGKILL, and waits for its exit.
     pub(crate) fn kill9(&self) {
         let mut process = lock(&self.process);
         process
@@ -385,7 +388,7 @@ impl Drop for Node {
     }
 }
 
-/// Reads the answers, and gives each to who asked.
+/// Reads the answers, and routes each to its caller.
 fn read_answers(
     name: &str,
     stdout: ChildStdout,
@@ -421,17 +424,18 @@ fn read_answers(
                     .extend((!line.is_empty()).then(|| line.to_owned()));
                 break;
             }
-            // What a node says when it leaves has no number.
+            // The message of a node that leaves has no number.
             let line = line.strip_prefix(&more).unwrap_or(&line);
             answer.lines.push(line.to_owned());
         }
         show(&question.line, &answer.lines);
-        // Who asked may have given up. Once the output has ended, every question gets an empty answer.
+        // The caller may have given up. Once the output has ended, every question gets an empty
+        // answer.
         let _ = question.answer.send(answer);
     }
 }
 
-/// The cluster as a node's shell shows it; names without hosts.
+/// The cluster as a node's shell shows it. Names have no hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct View {
     pub(crate) cluster: String,
@@ -462,7 +466,7 @@ impl View {
     }
 }
 
-/// Where a player is; names without hosts.
+/// The location of a player. Names have no hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Whereis {
     pub(crate) node: String,
@@ -487,7 +491,8 @@ pub(crate) fn short(name: &str) -> &str {
     name.split_once('@').map_or(name, |(short, _)| short)
 }
 
-/// A test that failed while it held a lock is shown all the same.
+/// Ignores poisoning, so that a test that panicked with a lock held can still print its
+/// diagnostics.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

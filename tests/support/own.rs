@@ -1,7 +1,8 @@
-//! Tests that start themselves again, as nodes on the library. The program has only players, and these tests need other servers.
+//! Tests that re-execute themselves as nodes built on the library. The binary hosts only players,
+//! and these tests need other actor types.
 //!
 //! ```text
-//!   test ── start ──▶ the same test in a process of its own: name() is that of its node, and run() plays it
+//!   test ── start ──▶ the same test in a child process: name() names its node, run() runs it
 //! ```
 
 use std::fs::File;
@@ -16,12 +17,13 @@ use tokio::runtime::Runtime;
 use super::process::Res;
 use super::sandbox::{Killed, PROGRAM, Sandbox};
 
-/// Tells a process which node it is.
+/// The variable that tells a process which node it is.
 const NODE: &str = "STATEKEEPER_TEST_NODE";
 
-/// The command that runs the test of that path again, in a process of its own. `module_path!()` is the beginning of the path.
+/// The command that re-executes the test of that path in a child process. The path begins with
+/// `module_path!()`.
 pub(crate) fn again(test: &str) -> Command {
-    // The first word is the name of this program, which the harness leaves out.
+    // The first segment is the name of the test crate, which the harness omits.
     let (_, test) = test.split_once("::").expect("a path");
     let mut command = Command::new(env::current_exe().expect("this program"));
     command.args([
@@ -34,7 +36,7 @@ pub(crate) fn again(test: &str) -> Command {
     command
 }
 
-/// Starts the test of that path again, as that node. The node logs to the sandbox.
+/// Re-executes the test of that path as that node. The node logs to the sandbox.
 pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> Killed {
     let log = File::options()
         .create(true)
@@ -49,12 +51,12 @@ pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> Killed {
     Killed(command.spawn().expect("it starts"))
 }
 
-/// The name of the node that this process is to play. None in the process of the test.
+/// The name of the node that this process is to run. None in the parent test process.
 pub(crate) fn name() -> Option<String> {
     env::var(NODE).ok()
 }
 
-/// The configuration of a node that founds a cluster with the others.
+/// The configuration of a node that bootstraps a cluster with the others.
 pub(crate) fn config(name: &str, all: &[&str]) -> Config {
     Config {
         listen: Some(([127, 0, 0, 1], 0).into()),
@@ -64,7 +66,7 @@ pub(crate) fn config(name: &str, all: &[&str]) -> Config {
     }
 }
 
-/// Plays a node, and ends this process. The others need not wait for a proper leave.
+/// Runs a node, and then exits without a graceful leave, for which the others need not wait.
 pub(crate) fn run(node: impl Future<Output = ()>) -> ! {
     let log = tracing_subscriber::fmt().with_writer(io::stderr);
     log.with_ansi(false).init();
@@ -80,7 +82,8 @@ pub(crate) async fn input_ends() {
     end.expect("the input ends");
 }
 
-/// Runs a test whose nodes take orders, line by line: `drive` starts them with [`role`], and `play` is what each does.
+/// Runs a test whose nodes take commands, line by line. `drive` starts them with [`role`], and each
+/// node runs `play`.
 pub(crate) fn in_roles<F, G>(play: F, drive: impl FnOnce() -> Res<()>) -> Res<()>
 where
     F: FnOnce(String) -> G,
@@ -96,8 +99,8 @@ where
     exit(i32::from(played.is_err()))
 }
 
-/// The command that starts the test of that path again in a role, with a node that has its files in `dir`, and so finds only the nodes
-/// there.
+/// The command that re-executes the test of that path in a role. Its node keeps its files in `dir`,
+/// and so discovers only the nodes there.
 pub(crate) fn role(test: &str, role: &str, dir: &Path) -> Command {
     let mut command = again(test);
     command

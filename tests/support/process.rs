@@ -1,4 +1,5 @@
-//! Processes that answer lines with lines: this same program in a role. Also reads what the kernel counts of them.
+//! Child processes with a line-based protocol: this same executable in a role. Also reads their CPU
+//! time, memory and traffic from `/proc`.
 
 use std::error::Error;
 use std::fs;
@@ -14,7 +15,8 @@ use super::memory;
 pub(crate) type Failed = Box<dyn Error + Send + Sync>;
 pub(crate) type Res<T> = Result<T, Failed>;
 
-/// The processor time that a tick of `/proc/PID/stat` stands for, in microseconds: 100 per second on every Linux.
+/// The CPU time of one tick in `/proc/PID/stat`, in microseconds. Every Linux has 100 ticks per
+/// second.
 const TICK_US: u64 = 10_000;
 
 /// A process that answers a line with a line. Dropping this ends it.
@@ -38,7 +40,7 @@ impl Process {
             stdin,
             stdout,
         };
-        // The harness of the tests says something, too.
+        // Skip the output of the test harness.
         while process.answer()? != "up" {}
         Ok(process)
     }
@@ -79,19 +81,19 @@ impl Process {
             .map_err(|e| format!("{line}: {e}").into())
     }
 
-    /// Kills the process without any warning.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill9(&mut self) -> Res<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// The memory of the process, in bytes.
+    /// The resident memory of the process, in bytes.
     pub(crate) fn resident(&self) -> Res<u64> {
         Ok(memory::bytes(self.child.id(), "VmRSS")?)
     }
 
-    /// The processor time that the process has used, in microseconds.
+    /// The CPU time that the process has used, in microseconds.
     pub(crate) fn cpu_us(&self) -> Res<u64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
         let after = stat.rsplit(") ").next().ok_or("an odd stat")?;
@@ -104,7 +106,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.stdin = None;
-        // If the process does not end with its input, it is killed.
+        // Kill the process if it does not exit at the end of its input.
         for _ in 0..100 {
             if self.child.try_wait().is_ok_and(|status| status.is_some()) {
                 return;
@@ -120,7 +122,7 @@ pub(crate) fn free_port() -> Res<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
-/// All bytes that went over loopback so far.
+/// The total bytes transferred over loopback so far.
 pub(crate) fn wire_bytes() -> Res<u64> {
     let devices = fs::read_to_string("/proc/net/dev")?;
     let line = devices

@@ -1,4 +1,4 @@
-//! Where a test's processes live: directories and a loopback address of their own.
+//! Test isolation: the processes of each test get their own directories and loopback address.
 
 use std::fs::{self, File};
 use std::io::{Read, Seek, Write};
@@ -13,14 +13,15 @@ use tempfile::TempDir;
 
 use super::wait_for;
 
-/// The built program.
+/// The built binary.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_statekeeper");
 /// How many lines of each log a failed test shows.
 const LOG_SHOWN: usize = 120;
 
 static SANDBOXES: AtomicU8 = AtomicU8::new(1);
 
-/// Dropped while a test fails, it shows the logs of all its nodes.
+/// The isolated environment of one test. If dropped while the test fails, it prints the logs of all
+/// its nodes.
 #[derive(Debug)]
 pub(crate) struct Sandbox {
     dir: TempDir,
@@ -29,7 +30,7 @@ pub(crate) struct Sandbox {
 }
 
 impl Sandbox {
-    /// For nodes with the program's own timings.
+    /// A sandbox whose nodes use the binary's default timings.
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         for sub in ["home", "run", "log"] {
@@ -39,8 +40,8 @@ impl Sandbox {
                 .create(path)
                 .expect("a directory");
         }
-        // All of 127.0.0.0/8 is loopback. With an address of its own no node takes a port that a restarted node
-        // of another test hopes to get back.
+        // All of 127.0.0.0/8 is loopback. With one address per sandbox, no node takes a port that a
+        // restarted node of another test needs again.
         let [.., high, low] = std::process::id().to_be_bytes();
         let number = SANDBOXES.fetch_add(1, Ordering::Relaxed);
         let ip = Ipv4Addr::new(127, 64 + high % 128, low, number);
@@ -51,8 +52,8 @@ impl Sandbox {
         }
     }
 
-    /// For nodes that take nobody for lost soon: where no node dies, a machine that is far too busy shall not look
-    /// as if one did.
+    /// A sandbox with a long lease and failure detection timeout. In tests where no node dies, an
+    /// overloaded machine must not cause an eviction.
     pub(crate) fn calm() -> Self {
         let mut sandbox = Self::new();
         sandbox.calm = true;
@@ -68,12 +69,12 @@ impl Sandbox {
         self.dir.path().join(name)
     }
 
-    /// A program that sees this sandbox only.
+    /// A command for a program that sees only this sandbox.
     pub(crate) fn command(&self, program: impl AsRef<Path>) -> Command {
         self.isolate(Command::new(program.as_ref()))
     }
 
-    /// A command that sees this sandbox only.
+    /// Confines a command to this sandbox.
     pub(crate) fn isolate(&self, mut command: Command) -> Command {
         command
             .env_clear()
@@ -88,7 +89,7 @@ impl Sandbox {
         command
     }
 
-    /// Runs the node program to its end.
+    /// Runs the binary until it exits.
     pub(crate) fn run(&self, arguments: &[&str], input: &str) -> Ended {
         let mut command = self.command(PROGRAM);
         command.args(arguments);
@@ -104,11 +105,11 @@ impl Sandbox {
         self.path("log").join(name)
     }
 
-    /// Where the runtime directory remembers the node of that short name.
+    /// The file in which the runtime directory records the node of that short name.
     pub(crate) fn record(&self, name: &str) -> PathBuf {
         let files = fs::read_dir(self.path("run")).expect("the runtime directory");
         let is_it = |path: &PathBuf| {
-            // Beside it is the node's socket.
+            // The node's socket has the same prefix.
             let file = path.file_name().unwrap_or_default().to_string_lossy();
             file.starts_with(&format!("{name}@")) && !file.ends_with(".sock")
         };
@@ -119,7 +120,7 @@ impl Sandbox {
             .expect("a record of that node")
     }
 
-    /// The processes of the nodes that ran here last, as the runtime directory names them.
+    /// The pids of the nodes that ran here last, from the runtime directory.
     pub(crate) fn processes(&self) -> Vec<u32> {
         let files = fs::read_dir(self.path("run")).expect("the runtime directory");
         files
@@ -146,7 +147,7 @@ impl Drop for Sandbox {
     }
 }
 
-/// What came of a process that ran to its end.
+/// The exit code and output of a finished process.
 #[derive(Debug)]
 pub(crate) struct Ended {
     /// None if a signal ended it.
@@ -155,7 +156,7 @@ pub(crate) struct Ended {
     pub(crate) stderr: String,
 }
 
-/// Runs a command to its end, which has to come by itself.
+/// Runs a command until it exits by itself.
 pub(crate) fn run(mut command: Command, input: &str) -> Ended {
     let file = || tempfile::tempfile().expect("a temporary file");
     let (stdout, stderr) = (file(), file());
@@ -168,7 +169,7 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
         .expect("the program starts");
     let mut child = Killed(child);
     if let Some(mut stdin) = child.0.stdin.take() {
-        // It may end without reading what is small enough for the pipe.
+        // The process may exit without reading an input that fits into the pipe.
         let _ = stdin.write_all(input.as_bytes());
     }
     let status = wait_for(&format!("{command:?} ends"), || {
@@ -188,19 +189,19 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
     }
 }
 
-/// A child that does not outlive its test.
+/// A child process that is killed when dropped, so it does not outlive its test.
 #[derive(Debug)]
 pub(crate) struct Killed(pub(crate) Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Whether a process of that number runs.
+/// Whether a process with that pid exists.
 pub(crate) fn is_running(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }

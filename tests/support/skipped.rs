@@ -1,11 +1,11 @@
-//! Tests that this machine cannot run are named, and fail where they must not be missing.
+//! Reports the tests that this machine cannot run, and fails them in CI.
 
 use std::io::Write;
 
-/// Says that something is not tested here, and why.
+/// Reports that something is not tested here, and why.
 ///
 /// # Panics
-/// The variable `CI` is set: there everything must run.
+/// The variable `CI` is set: no test may be skipped there.
 pub(crate) fn skipped(what: &str, reason: &str) {
     say(&format!("\nSKIPPED, {what}: {reason}\n\n"));
     assert!(
@@ -16,6 +16,6 @@ pub(crate) fn skipped(what: &str, reason: &str) {
 
 /// Prints a text, also if the test passes.
 pub(crate) fn say(text: &str) {
-    // Not with a macro: the test runner would keep it to itself.
+    // The test runner would capture the output of a print macro.
     let _ = std::io::stderr().write_all(text.as_bytes());
 }
