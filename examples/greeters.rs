@@ -1,8 +1,8 @@
-//! Actors of [ractor] that reach those of other nodes, over the encrypted links of the cluster.
+//! Plain [ractor] actors that call those of other nodes, over the encrypted links of the cluster.
 //!
 //! ```text
 //! cargo run --example greeters -- one          # in one terminal
-//! cargo run --example greeters -- two one      # in another: the greeters of both greet each other
+//! cargo run --example greeters -- two one      # in another: the two greeters greet each other
 //! ```
 
 use std::collections::BTreeSet;
@@ -17,10 +17,10 @@ use statekeeper::Node;
 /// The group that all greeters join.
 const GREETERS: &str = "greeters";
 
-/// An actor like any other of ractor.
+/// An ordinary ractor actor.
 struct Greeter;
 
-/// What a greeter can be asked, also from another node.
+/// The messages of a greeter, which may come from another node.
 #[derive(RactorClusterMessage)]
 enum Ask {
     #[rpc]

@@ -1,8 +1,8 @@
-//! The whole framework in one file: a server type, a node, a cluster, calls by key.
+//! The whole framework in one file: an actor type, a node, a cluster, calls by key.
 //!
 //! ```text
-//! cargo run --example players -- one          # in one terminal
-//! cargo run --example players -- two one      # in another: joins the first, and rewards some players
+//! cargo run --example players -- one        # in one terminal
+//! cargo run --example players -- two one    # in another: joins the first, rewards some players
 //! ```
 
 use std::error::Error;
@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use statekeeper::{Answer, BoxError, CallError, Context, Epoch, GenServer, Node, ReplyTo};
 
-/// The server type: each player is one actor of it, unique in the cluster.
+/// The actor type: each player is one actor of it, unique in the cluster.
 struct Player;
 
-/// What a player owns. It is backed up on another node before every answer.
+/// The state of a player. It is backed up on another node before every reply.
 #[derive(Serialize, Deserialize)]
 struct Points(i64);
 
-/// What a player can be asked.
+/// The calls of a player.
 #[derive(Serialize, Deserialize)]
 enum Call {
     Reward(i64, ReplyTo<Result<i64, Robbery>>),
@@ -76,7 +76,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Asks players by their names, wherever they are.
+/// Calls players by name, wherever they are.
 async fn play(node: &Node) -> Result<(), CallError> {
     for (player, amount) in [("alice", 5), ("bob", 7), ("alice", 2), ("bob", -1)] {
         let server = node.server::<Player>(player);
@@ -98,9 +98,9 @@ async fn play(node: &Node) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Serves whoever asks, until nobody else is in the cluster any more.
+/// Serves until all other nodes have left the cluster.
 async fn serve(node: &Node) {
-    // Every change of the members is a new epoch; before the first one, nobody has come yet.
+    // Every membership change starts a new epoch. In the first one, no other node has joined yet.
     node.wait_for(|view| view.epoch > Epoch(1) && view.members.len() == 1)
         .await;
     println!("the others have left; what they had is here until this node ends, too");

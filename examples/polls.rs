@@ -1,4 +1,5 @@
-//! Polls over HTTP: health, errors as status codes, retries, live results, and a stop in time. The page "Web servers" of the guide has more.
+//! Polls over HTTP: health checks, errors as status codes, idempotent retries, live results, and
+//! graceful shutdown. The page "Web servers" of the guide has more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// A poll ends a day after its last vote.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// How long a request waits for the cluster, and a stop for slow clients.
+/// How long a request waits for the cluster, and a shutdown for slow clients.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 struct Poll;
@@ -56,7 +57,7 @@ impl GenServer for Poll {
         votes: &mut Votes,
     ) -> Result<Answer, BoxError> {
         if cx.timer("end").is_due() {
-            votes.clear(); // this call has overtaken the end
+            votes.clear(); // this call has overtaken the timer
         }
         match call {
             Call::Vote(choice, to) if choice == "yes" || choice == "no" => {
@@ -150,7 +151,7 @@ async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<
     Ok(page.into_iter().map(|name| name + "\n").collect())
 }
 
-/// Answers HTTP until the node has stopped, and the last answers are out.
+/// Serves HTTP until the node has stopped and the last responses are sent.
 async fn serve(node: Node, listener: TcpListener) -> Result<(), BoxError> {
     let routes = Router::new()
         .route("/healthz", get(alive))

@@ -1,5 +1,7 @@
-//! Tests of your own servers that nothing but this crate can offer. For most tests, a [solo](crate::NodeBuilder::solo) node is
-//! enough. [`Cluster`] has several. A [`Simulation`] runs your servers through faults in virtual time. See [testing](crate::guide::testing).
+//! Test tools for your own actors: an in-process cluster, deterministic simulation, and crash
+//! replay. For most tests, a [solo](crate::NodeBuilder::solo) node is enough. [`Cluster`] runs
+//! several nodes. A [`Simulation`] injects faults into your actors in virtual time. See
+//! [testing](crate::guide::testing).
 
 mod cluster;
 mod linear;
@@ -23,10 +25,11 @@ pub use cluster::Cluster;
 pub use simulate::simulate;
 pub use simulation::{Sim, SimTask, Simulation};
 
-/// Makes a crash happen again: gives the server the state, the call and the time of a crash file. If the handler does not panic
-/// again, returns its error, if it has one.
+/// Reproduces a crash: runs the handler with the state, the call and the time of a crash file. If
+/// the handler does not panic again, returns its error, if any.
 ///
-/// A node writes crash files to the directory `crashes` of its [data](crate::config::Config::data), and its log names them.
+/// A node writes crash files to `crashes` in its [data directory](crate::config::Config::data), and
+/// its log names them.
 ///
 /// ```no_run
 /// # use statekeeper::{BoxError, GenServer};
@@ -35,13 +38,13 @@ pub use simulation::{Sim, SimTask, Simulation};
 /// # }
 /// ```
 ///
-/// Calls to other servers fail here.
+/// Calls to other actors fail during a replay.
 ///
 /// # Errors
-/// The file cannot be read, or is of another server type. Or the handler returned this error.
+/// The file cannot be read, or belongs to another actor type. Or the handler returned this error.
 ///
 /// # Panics
-/// As the handler did.
+/// If the handler panics again.
 pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<(), BoxError> {
     let file = CrashFile::read(file.as_ref())?;
     if file.server != G::NAME {

@@ -1,4 +1,5 @@
-//! The door for HTTP, as a program mounts it. Each answer in these tests is checked against the OpenAPI document.
+//! Tests of the HTTP API as an application mounts it. Each response is checked against the OpenAPI
+//! document.
 
 mod described;
 mod guard;
@@ -22,7 +23,7 @@ use tokio::runtime::Runtime;
 
 use crate::support::http::{Request, Response, write_token};
 
-/// Where the program has mounted the door.
+/// Where the application has mounted the HTTP API.
 const MOUNT: &str = "/admin/keeper";
 
 struct Account;
@@ -82,7 +83,7 @@ impl GenServer for Account {
     }
 }
 
-/// A web server with a route of its own, and the door of one node.
+/// A web server with a route of its own, and the HTTP API of one node.
 struct Door(SocketAddr);
 
 impl Door {
@@ -107,7 +108,7 @@ impl Door {
         request.send(self.0).expect("an answer")
     }
 
-    /// The status and the JSON of the answer, which is as the document describes it.
+    /// The status and the JSON of the response, after checking both against the OpenAPI document.
     #[track_caller]
     fn answer(&self, request: &Request) -> (u16, Value) {
         let mut response = self.send(request);
@@ -116,7 +117,7 @@ impl Door {
         (response.status, body)
     }
 
-    /// Sends a request without a body, and checks its answer in the same way.
+    /// Sends a request without a body, and checks its response in the same way.
     #[track_caller]
     fn ask(&self, line: &str) -> (u16, Value) {
         self.answer(&Request::new(line))
@@ -143,7 +144,7 @@ fn problem((status, body): (u16, Value), wanted: (u16, &str, &str)) -> String {
     text("detail").to_owned()
 }
 
-/// Starts a solo node that has accounts, and no door.
+/// Starts a solo node that hosts accounts, without an HTTP API.
 fn start_solo(builder: NodeBuilder) -> (Runtime, Node) {
     let runtime = Runtime::new().expect("a runtime");
     let node = runtime.block_on(builder.register(Account).solo().start());
@@ -156,7 +157,7 @@ fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Door) {
     (runtime, node, door)
 }
 
-/// Three nodes, each with a door.
+/// Three nodes, each with an HTTP API.
 struct Three {
     doors: [Door; 3],
     cluster: Cluster,

@@ -1,4 +1,4 @@
-//! A simulation finds the mistakes of a program, and blames no program that has none.
+//! Tests of the simulator: it finds the bugs of an application, and reports no false positives.
 
 mod deadlines;
 mod handles;
@@ -18,7 +18,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The seeds that a correct program must pass.
+/// The seeds that a correct application must pass.
 fn seeds() -> Range<u64> {
     0..at_depth(20, 60, 1_000)
 }

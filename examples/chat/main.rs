@@ -2,13 +2,13 @@
 //! same code; they find each other through the cluster.
 //!
 //! ```text
-//! cargo run --example chat                                         # all in one, at once: http://localhost:8101
+//! cargo run --example chat    # all in one, at once: http://localhost:8101
 //! cargo run --example chat -- --port 8101 --services rooms,log     # or some here,
 //! cargo run --example chat -- --port 8102 --services rooms,database
 //! cargo run --example chat -- --port 8103 --services reporting,analytics
 //! ```
-//! Every node answers HTTP. If a node is lost, another one that has the service goes on, and the browsers of the lost node go to
-//! another one by themselves.
+//! Every node serves HTTP. If a node is lost, another one that hosts the service takes over, and
+//! the lost node's browsers reconnect to another node by themselves.
 
 mod rooms;
 mod services;
@@ -24,11 +24,11 @@ use services::{Analytics, Database, Log, Reporting};
 /// A chat.
 #[derive(Parser)]
 struct Args {
-    /// Answer HTTP on this port, as a node of a cluster: start at least two, each with a port of its own
+    /// Serve HTTP on this port, as a node of a cluster: start at least two, each with its own port
     #[arg(long)]
     port: Option<u16>,
 
-    /// What this node runs
+    /// The services that this node hosts
     #[arg(
         long,
         value_enum,

@@ -1,4 +1,4 @@
-//! The rooms. A room is one server with its last lines.
+//! The chat rooms. A room is one actor that holds its latest lines.
 
 use std::collections::VecDeque;
 
@@ -7,9 +7,9 @@ use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
 use super::services::{Analytics, Database, Log, Reporting};
 
-/// How many lines a room has. The database has more.
+/// How many lines a room keeps. The database keeps more.
 const LINES_MAX: usize = 200;
-/// How many ids of lines a room remembers, to recognise one that is sent again.
+/// How many line ids a room remembers, to deduplicate resent lines.
 const IDS_MAX: usize = 2_000;
 /// The longest line and the longest name, in characters.
 const TEXT_MAX: usize = 500;
@@ -21,7 +21,7 @@ pub(crate) struct Room;
 /// One line of a room.
 #[derive(Clone, Serialize, Deserialize, PartialEq, Debug)]
 pub(crate) struct Line {
-    /// Counts the lines of the room, from 1.
+    /// The line's sequence number in its room, from 1.
     pub(crate) number: u64,
     pub(crate) name: String,
     pub(crate) text: String,
@@ -38,7 +38,7 @@ pub(crate) struct Lines {
 /// The calls of a room.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Says something. The same id says it once, however often it is sent.
+    /// Posts a line. Idempotent: the same id posts once, however often it is sent.
     Say {
         id: u64,
         name: String,
@@ -80,7 +80,7 @@ impl GenServer for Room {
         room.last += 1;
         let number = room.last;
         let line = Line { number, name, text };
-        // The services hear of the line when it is backed up.
+        // These casts are sent once the line is backed up.
         cx.server::<Log>("all")
             .cast(format!("{}: {}", cx.key(), line.name))?;
         cx.server::<Database>(cx.key()).cast(line.clone().into())?;
@@ -94,7 +94,7 @@ impl GenServer for Room {
     }
 }
 
-/// Adds the last one, and drops the first if there are too many.
+/// Appends an item, and drops the oldest if there are too many.
 pub(crate) fn keep<T>(all: &mut VecDeque<T>, last: T, most: usize) {
     if all.len() == most {
         all.pop_front();

@@ -1,5 +1,5 @@
-//! The small services behind the rooms. Each is a server type of its own, so that it can run on a node of its own. Rooms cast to
-//! them, and don't wait.
+//! The small services behind the rooms. Each is its own actor type, so that it can run on its own
+//! node. Rooms cast to them, and do not wait.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::UNIX_EPOCH;
@@ -33,10 +33,10 @@ impl GenServer for Log {
     }
 }
 
-/// How many lines the database has of each room.
+/// How many lines the database keeps per room.
 const LINES_MAX: usize = 10_000;
 
-/// Has the last [`LINES_MAX`] lines of a room.
+/// Stores the last [`LINES_MAX`] lines of a room.
 pub(crate) struct Database;
 
 /// The calls of the database of a room.
@@ -77,7 +77,7 @@ impl GenServer for Database {
     }
 }
 
-/// Somebody has said something; or what is known of all that.
+/// The calls of a statistics service: record who posted a line, or return the statistics.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Talk<T> {
     Said(String),
@@ -127,17 +127,17 @@ impl GenServer for Analytics {
     }
 }
 
-/// So many lines of one name in so many seconds are an anomaly.
+/// This many lines from one name within this many seconds are an anomaly.
 const MANY: usize = 10;
 const SECONDS: u64 = 5;
-/// The most anomalies and recent lines that are kept.
+/// The limits on the anomalies and the recent lines that are kept.
 const REPORTS_MAX: usize = 100;
 const RECENT_MAX: usize = 1_000;
 
-/// Reports who says unusually much.
+/// Reports users who post unusually often.
 pub(crate) struct Reporting;
 
-/// The latest lines, by time and name, and what was unusual.
+/// The latest lines, by time and name, and the anomalies.
 #[derive(Serialize, Deserialize, Default)]
 pub(crate) struct Reports {
     recent: VecDeque<(u64, String)>,

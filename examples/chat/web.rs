@@ -13,7 +13,7 @@ use statekeeper::{BoxError, CallError, Node, Version};
 use super::rooms::{Call, Room};
 use super::services::{Analytics, Database, Reporting, Stored, Talk};
 
-/// The names of all nodes begin with this. The port follows.
+/// The prefix of all node names. The port follows.
 pub(crate) const NAME: &str = "chat";
 
 const HEAD: &str = include_str!("../head.html");
@@ -61,7 +61,8 @@ struct Named {
     name: String,
 }
 
-/// The page of a room. It knows the ports of all nodes, and goes to another one if its own is lost.
+/// The page of a room. It has the ports of all nodes, and reconnects to another node if its own is
+/// lost.
 async fn room(State(node): State<Node>, Query(Named { name }): Query<Named>) -> Html<String> {
     let members = node.view().members;
     let ports = members
@@ -92,12 +93,13 @@ async fn talk(
     socket: WebSocketUpgrade,
 ) -> Response {
     socket.on_upgrade(async move |mut socket| {
-        // The browser connects again, perhaps to another node, and sends again what was not confirmed.
+        // After an error the browser reconnects, perhaps to another node, and resends its
+        // unconfirmed lines.
         let _ = converse(&node, &room, after, &mut socket).await;
     })
 }
 
-/// Passes on what the browser says, and what is new in the room.
+/// Forwards the browser's lines to the room, and the room's new lines to the browser.
 async fn converse(
     node: &Node,
     room: &str,
@@ -115,7 +117,7 @@ async fn converse(
                     continue;
                 };
                 let Said { id, name, text } = serde_json::from_str(&text)?;
-                // A refused line is done, too: the browser must not send it again.
+                // A refused line is confirmed too: the browser must not resend it.
                 let refused = room.call(|to| Call::Say { id, name, text, to }).await?.err();
                 socket.send(serde_json::json!({ "done": id, "refused": refused }).to_string().into()).await?;
             }
@@ -130,7 +132,7 @@ async fn converse(
     }
 }
 
-/// All that was said in a room.
+/// The history of a room.
 async fn history(
     State(node): State<Node>,
     Path(room): Path<String>,
@@ -148,7 +150,7 @@ async fn history(
     Ok(Html(page(&(list + "</ol>"))))
 }
 
-/// The page that tells who talks when, and what was unusual.
+/// The page that shows who talks when, and the anomalies.
 async fn reports(State(node): State<Node>) -> Result<Html<String>, Problem> {
     let mut content = "<h2>Unusual</h2><ul>".to_owned();
     for anomaly in node.server::<Reporting>("all").call(Talk::Show).await? {

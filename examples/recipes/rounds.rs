@@ -1,4 +1,4 @@
-//! A server that asks for a price again and again, also when that fails.
+//! An actor that polls a price periodically, and keeps polling after failures.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
-/// A minute, in a real program.
+/// A minute, in a real application.
 const EVERY: Duration = Duration::from_millis(50);
 
 pub struct Price;
@@ -19,7 +19,7 @@ pub struct Known {
 
 #[derive(Serialize, Deserialize)]
 pub enum Call {
-    /// Begins the rounds.
+    /// Starts the polling.
     Follow(ReplyTo<()>),
     Round,
     Show(ReplyTo<Known>),

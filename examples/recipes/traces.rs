@@ -1,4 +1,4 @@
-//! One trace of OpenTelemetry for a request, through all nodes.
+//! Distributed tracing: one OpenTelemetry trace per request, across all nodes.
 
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::TracerProvider;

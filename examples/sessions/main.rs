@@ -1,4 +1,5 @@
-//! A store of sessions for web servers in any language. `client.py` uses it, and the page "Programs" of the guide shows how.
+//! A session store for web servers in any language. `client.py` uses it, and the page "Programs" of
+//! the guide shows how.
 //!
 //! The arguments are the port of this node, and those of the others on this machine.
 

@@ -1,4 +1,5 @@
-//! A session is one server. It has any JSON, and deletes itself when nobody has touched it for its time to live.
+//! A session is one actor. It holds any JSON, and deletes itself when it has not been touched for
+//! its time to live (TTL).
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ pub(crate) struct State {
     ttl_ms: Option<u32>,
 }
 
-/// To get, delete, count and list sessions needs no call: the door does that for every type.
+/// Getting, deleting, counting and listing sessions needs no call: the HTTP API does that for every
+/// type.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
     Set {
@@ -23,7 +25,7 @@ pub(crate) enum Call {
         ttl_ms: u32,
         to: ReplyTo<()>,
     },
-    /// Lets the time to live begin anew, and answers with the data.
+    /// Resets the time to live, and replies with the data.
     Touch(ReplyTo<Result<Value, Gone>>),
     Expire,
 }
@@ -56,12 +58,13 @@ impl GenServer for Session {
                 (state.data, state.ttl_ms) = (data, Some(ttl_ms));
                 to.reply(&())
             }
-            // A timer may ring a moment late, and a touch must not bring the session back in that moment.
+            // A timer may fire a moment late, and a touch must not revive the session in that
+            // moment.
             (Call::Touch(to), Some(ttl_ms)) if !end.is_due() => {
                 end.after(ttl(ttl_ms), Call::Expire)?;
                 to.reply(&Ok(state.data.clone()))
             }
-            // A refusal creates no server.
+            // A refusal creates no actor.
             (Call::Touch(to), _) => to.refuse(Gone::NoSession),
             (Call::Expire, _) => {
                 cx.delete();

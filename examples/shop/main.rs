@@ -1,15 +1,15 @@
-//! A shop: frontends that answer HTTP and have no state, and backends that have the store. The frontends know no backend when they
-//! start. The backends name the frontends, and introduce themselves.
+//! A shop: stateless frontends that serve HTTP, and backends that host the store. The frontends
+//! start without knowing any backend. The backends are given the frontends, and connect to them.
 //!
 //! ```text
-//! cargo run --example shop                                         # all in one, at once: http://localhost:8001
-//! cargo run --example shop -- frontend 8001                        # or each in a terminal of its own:
+//! cargo run --example shop                     # all in one, at once: http://localhost:8001
+//! cargo run --example shop -- frontend 8001    # or each in a terminal of its own:
 //! cargo run --example shop -- frontend 8002
 //! cargo run --example shop -- backend backend1 --frontends 8001,8002
 //! cargo run --example shop -- backend backend2 --frontends 8001,8002
 //! ```
-//! Until a backend comes, the frontends answer `503 waiting for a backend`. Kill the active backend: the other one goes on with
-//! the same stock and orders.
+//! Until a backend joins, the frontends answer `503 waiting for a backend`. Kill the active
+//! backend: the other one takes over with the same stock and orders.
 
 mod store;
 mod web;
@@ -32,12 +32,12 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Answers HTTP, and has no state
+    /// Serves HTTP, and has no state
     Frontend {
-        /// Where
+        /// The HTTP port
         port: u16,
     },
-    /// Has the store, or stands by for it
+    /// Hosts the store, or is a standby for it
     Backend {
         /// The name of this backend
         name: String,
@@ -92,7 +92,8 @@ async fn introduce(node: Node, frontends: Vec<u16>) {
         let is_member = |name: &String| members.iter().any(|member| member.short() == name);
         let names = frontends.iter().map(|port| frontend(*port));
         for name in names.filter(|name| !is_member(name)) {
-            // It does not run yet, or runs again and joins by itself.
+            // If this fails, the frontend is not running yet, or has restarted and rejoins by
+            // itself.
             let _ = node.connect(&name).await;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

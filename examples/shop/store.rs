@@ -1,4 +1,5 @@
-//! The server of the backends: one store with its items and orders. Its node is the active backend, and the others stand by.
+//! The actor of the backends: one store with its items and orders. Its node is the active backend,
+//! and the others are standbys.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,19 +10,19 @@ use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 /// The name of the store.
 pub(crate) const STORE: &str = "store";
 
-/// The last orders, which are recognised when a customer sends them again.
+/// How many recent orders are remembered, to deduplicate those that a customer sends again.
 const ORDERS_MAX: usize = 10_000;
 
 /// The store.
 pub(crate) struct Store;
 
-/// What the store has.
+/// The state of the store.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Stock {
     items: BTreeMap<u32, Item>,
     /// The numbers of the last orders, the oldest first.
     orders: VecDeque<u64>,
-    /// What later releases add.
+    /// Preserves the fields that later releases add.
     #[serde(flatten)]
     unknown: BTreeMap<String, Value>,
 }
@@ -34,14 +35,14 @@ pub(crate) struct Item {
     pub(crate) left: u32,
 }
 
-/// What the store can be asked.
+/// The calls of the store.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
     /// All items, by their numbers.
     All(ReplyTo<BTreeMap<u32, Item>>),
     /// One item.
     Show(u32, ReplyTo<Option<Item>>),
-    /// Buys one piece of an item. The same order buys once, however often it is sent.
+    /// Buys one piece of an item. Idempotent: the same order buys once, however often it is sent.
     Buy {
         item: u32,
         order: u64,

@@ -16,23 +16,23 @@ use statekeeper::{CallError, Node, Server};
 
 use super::store::{Call, Item, Refusal, STORE, Store};
 
-/// For how long the page of an item is shown again.
+/// How long an item is cached.
 const SHOWN: Duration = Duration::from_secs(2);
-/// For how long an order is tried.
+/// How long an order is retried.
 const TRIED: Duration = Duration::from_secs(30);
 
-/// What a frontend remembers. It can lose it at any time.
+/// A frontend's cache. It can be lost at any time.
 #[derive(Default)]
 struct Cache {
-    /// All items, as of the last change that this frontend has heard of.
+    /// All items, as of the last change that this frontend has seen.
     all: Option<BTreeMap<u32, Item>>,
-    /// Single items, and when they were asked for.
+    /// Single items, and when they were fetched.
     shown: BTreeMap<u32, (Instant, Item)>,
 }
 
 #[derive(Clone)]
 struct Shop {
-    /// The node runs as long as somebody has it.
+    /// The node runs as long as a handle to it exists.
     node: Node,
     cache: Arc<Mutex<Cache>>,
 }
@@ -69,7 +69,7 @@ async fn follow(shop: Shop) {
     }
 }
 
-/// An answer that is no success.
+/// An error response.
 struct Problem(StatusCode, String);
 
 impl IntoResponse for Problem {
@@ -138,7 +138,7 @@ async fn show(State(shop): State<Shop>, Path(id): Path<u32>) -> Result<Html<Stri
         }
     };
     let Item { name, cents, left } = item;
-    // The number of the order is in the form: to send the form twice buys once.
+    // The order number is in the form, so submitting the form twice buys once.
     let order: u64 = rand::random();
     Ok(Html(page(&format!(
         "<h2>{name}</h2><p>{} · {left} left</p>\

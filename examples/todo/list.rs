@@ -1,4 +1,4 @@
-//! The server: one list of entries.
+//! The actor: one list of entries.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
 /// The longest title, in bytes.
 const TITLE_MAX: usize = 1_000;
-/// The most entries of a list.
+/// The limit on the entries of a list.
 const ENTRIES_MAX: usize = 10_000;
 
 /// One list of entries.
@@ -20,7 +20,7 @@ pub(crate) struct List;
 pub(crate) struct Entries {
     last: u64,
     entries: BTreeMap<u64, Entry>,
-    /// What later releases add.
+    /// Preserves the fields that later releases add.
     #[serde(flatten)]
     unknown: BTreeMap<String, Value>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     pub(crate) title: String,
 }
 
-/// Why a list says no.
+/// Why a list refuses a call.
 #[derive(Serialize, Deserialize, Debug)]
 pub(crate) enum Refusal {
     BadTitle,
@@ -40,10 +40,10 @@ pub(crate) enum Refusal {
     NoSuchEntry,
 }
 
-/// What a list can be asked.
+/// The calls of a list.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Answers with the number of the new entry.
+    /// Replies with the number of the new entry.
     Add(Entry, ReplyTo<Result<u64, Refusal>>),
     /// The entries of a day, or all, by date.
     Entries(Option<Date>, ReplyTo<Vec<(u64, Entry)>>),
@@ -84,7 +84,7 @@ impl GenServer for List {
     }
 }
 
-/// A refusal takes back what these have changed.
+/// A refusal rolls back the changes that these methods have made.
 impl Entries {
     fn add(&mut self, entry: Entry) -> Result<u64, Refusal> {
         self.last += 1;

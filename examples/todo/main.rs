@@ -1,4 +1,4 @@
-//! A to-do server: one server for each list, and every node answers HTTP.
+//! A to-do service: one actor for each list, and every node serves HTTP.
 //!
 //! ```text
 //! cargo run --example todo                    # alone, at once: http://localhost:5454
@@ -7,7 +7,7 @@
 //! curl -X POST 'localhost:5454/add_entry?list=bob&date=2026-12-19&title=Dentist'
 //! curl 'localhost:5555/entries?list=bob&date=2026-12-19'
 //! ```
-//! With a third node beside them, any one can be killed, and nothing is lost.
+//! With a third node, any one can be killed, and nothing is lost.
 
 mod list;
 mod web;
@@ -22,13 +22,13 @@ use tracing_subscriber::EnvFilter;
 
 use list::List;
 
-/// What the names of all nodes begin with.
+/// The prefix of all node names.
 const NAME: &str = "todo";
 
-/// A to-do server.
+/// A to-do service.
 #[derive(Parser)]
 struct Args {
-    /// Answer HTTP on this port, as a node of a cluster: start at least two, each with a port of its own
+    /// Serve HTTP on this port, as a node of a cluster: start at least two, each with its own port
     #[arg(long)]
     port: Option<u16>,
 
@@ -40,7 +40,7 @@ struct Args {
     #[arg(long, requires = "port", value_delimiter = ',')]
     connect: Vec<String>,
 
-    /// Answer HTTP, but host no lists
+    /// Serve HTTP, but host no lists
     #[arg(long, requires = "port")]
     observer: bool,
 }
@@ -64,7 +64,7 @@ async fn main() -> Result<(), BoxError> {
         Some(_) => builder.start().await?,
         None => builder.solo().start().await?,
     };
-    // Without a list, the nodes of this machine find each other.
+    // Without --connect, the nodes of this machine find each other.
     for other in node.neighbours() {
         if !several_machines && other.as_str().starts_with(NAME) {
             match node.connect(other.as_str()).await {

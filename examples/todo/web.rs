@@ -1,4 +1,4 @@
-//! The lists over HTTP: for programs, and a page for people.
+//! The lists over HTTP: an API, and an HTML page.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use statekeeper::{CallError, Node, Server};
 
 use crate::list::{Call, Entry, List, Refusal};
 
-/// For how long a change is tried.
+/// How long a change is retried.
 const TRIED: Duration = Duration::from_secs(10);
 
 pub(crate) fn routes(node: Node) -> Router {
@@ -27,7 +27,7 @@ pub(crate) fn routes(node: Node) -> Router {
         .with_state(node)
 }
 
-/// What a request is about. All is text, so that an error can say what is wrong with it.
+/// The parameters of a request. All are strings, so that an error can say what is wrong with one.
 #[derive(Deserialize, Default)]
 struct Asked {
     #[serde(default)]
@@ -40,7 +40,7 @@ struct Asked {
     title: String,
 }
 
-/// An answer that is no success.
+/// An error response.
 struct Problem(StatusCode, String);
 
 impl IntoResponse for Problem {
@@ -138,7 +138,7 @@ async fn delete(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<
     Ok("deleted\n".to_owned())
 }
 
-/// What a person has filled in: a new entry, or the number of one that is done.
+/// Handles a submitted form: a new entry, or the number of one that is done.
 async fn submitted(
     State(node): State<Node>,
     Form(asked): Form<Asked>,
@@ -167,7 +167,7 @@ fn escaped(text: &str) -> String {
 
 const HEAD: &str = include_str!("../head.html");
 
-/// The page for people. It needs no script.
+/// The HTML page. It needs no script.
 async fn page(
     State(node): State<Node>,
     Query(asked): Query<Asked>,
@@ -217,7 +217,7 @@ mod tests {
 
     use super::*;
 
-    /// Asks a node that needs no other.
+    /// Sends a request to the routes of a solo node.
     async fn ask(node: &Node, method: &str, uri: &str) -> (StatusCode, String) {
         let request = Request::builder().method(method).uri(uri);
         let request = request.body(Body::empty()).expect("a request");

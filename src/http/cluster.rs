@@ -1,4 +1,5 @@
-//! The cluster at one glance, for the page: each member with its vitals.
+//! The dashboard's backend: `/cluster`, an overview of all members with their vitals, and the
+//! routes that kill and start nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +20,14 @@ use tokio::time::{Instant, timeout};
 
 use super::problem::{Problem, answer};
 
-/// How long a member may take to tell its vitals. The page must go on while one hangs.
+/// The timeout for a member to report its vitals. The dashboard must keep updating while one hangs.
 const ASK_MAX: Duration = Duration::from_millis(400);
 
-/// For so long all who ask get the same answer, since each one costs a connection to each member.
+/// How long the overview is cached, since each one costs a connection to every member.
 const FRESH: Duration = Duration::from_millis(200);
 
-/// The numbers of the vitals that members of 0.2.8 and earlier do not send, and that default to zero.
+/// The fields of the vitals that members of 0.2.8 and earlier do not send, and that default to
+/// zero.
 const CAPACITY: [&str; 9] = [
     "memory_used",
     "memory_stored",
@@ -38,15 +40,16 @@ const CAPACITY: [&str; 9] = [
     "moves",
 ];
 
-/// Lets the page kill, start and fill the other nodes of `--cluster`. Each error says why not, and what to do.
+/// Lets the dashboard kill, start and populate the other nodes of `--cluster`. Each error gives the
+/// reason and a remedy.
 pub trait Switches: Send + Sync {
-    /// The nodes that have a switch, and whether each runs.
+    /// The nodes that can be controlled, and whether each runs.
     fn nodes(&self) -> Vec<(NodeName, bool)>;
 
     /// Kills a node, or starts it.
     fn switch<'a>(&'a self, node: &'a NodeName, on: bool) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Creates a player on that node, unless it exists. So the page has players to lose there.
+    /// Creates a player on that node unless it exists, so that the dashboard can show its failover.
     fn create<'a>(
         &'a self,
         node: &'a NodeName,
@@ -59,7 +62,7 @@ struct Cluster {
     types: Vec<&'static str>,
     switches: Option<Arc<dyn Switches>>,
     start: Instant,
-    /// The last answer, and when it was made.
+    /// The cached overview, and when it was made.
     last: Mutex<Option<(Instant, Value)>>,
 }
 
@@ -114,7 +117,7 @@ impl Cluster {
         self.switches.iter().flat_map(|it| it.nodes()).collect()
     }
 
-    /// The switches, and the whole name of a node that has one.
+    /// The switches, and the full name of a node that they control.
     fn switches_of(&self, node: &str) -> Result<(Arc<dyn Switches>, NodeName), Problem> {
         let mut names = self.switched().into_iter().map(|(name, _)| name);
         let name = names.find(|name| name.as_str() == node || name.short() == node);
@@ -186,7 +189,7 @@ async fn switch(
 ) -> Result<StatusCode, Problem> {
     let Path(of) = path.map_err(Problem::bad)?;
     let (switches, name) = cluster.switches_of(&of.node_name)?;
-    // A client that hangs up must not leave a node half started.
+    // A client that disconnects must not leave a node half started.
     let switched = tokio::spawn(async move { switches.switch(&name, on).await }).await;
     done(switched.unwrap_or_else(|error| Err(error.to_string())))
 }

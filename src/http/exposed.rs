@@ -1,4 +1,5 @@
-//! The server types that a door shows, each behind the same functions. Calls come in, and states and answers go out, as plain values.
+//! The actor types that the HTTP API exposes, behind one type-erased interface. Calls, states and
+//! replies are untyped values.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -15,7 +16,7 @@ use super::problem::Problem;
 
 type Reply<'a, T> = BoxFuture<'a, Result<T, Problem>>;
 
-/// One server, as a request names it.
+/// The actor that a request addresses, and the request id.
 #[derive(Clone, Copy)]
 pub(super) struct Address<'a> {
     pub(super) node: &'a Node,
@@ -23,7 +24,7 @@ pub(super) struct Address<'a> {
     pub(super) id: Option<CallId>,
 }
 
-/// A server type whose Rust types are hidden.
+/// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
     fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
     fn call<'a>(&'a self, at: Address<'a>, call: Value) -> Reply<'a, Value>;
@@ -37,7 +38,7 @@ pub(super) trait Exposed: Send + Sync {
         since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>>;
     fn names(&self, node: &Node, prefix: &str) -> Names;
-    /// The keys of the servers that live on that node, sorted.
+    /// The keys of the actors that are active on that node, sorted.
     fn local<'a>(&'a self, node: &'a Node) -> Reply<'a, Vec<String>>;
 }
 
@@ -130,7 +131,7 @@ impl<G: GenServer> Exposed for Typed<G> {
     }
 }
 
-/// A state or an answer in the form that `export` gives it.
+/// A state or a reply in the form that `export` gives it.
 fn shown(value: &impl Serialize) -> Result<Value, String> {
     json::of_packed(&foreign::packed(value)?)
 }

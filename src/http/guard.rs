@@ -1,7 +1,10 @@
-//! Decides who gets in, and how many.
+//! Access control of the HTTP API: bearer token authentication, host and origin checks, the rate
+//! limit and the concurrency limit.
 //!
-//! The token alone keeps strangers out, since no browser sends it by itself: there is no cookie. The checks of host and origin also stop a
-//! page of another site that has come by the token. No answer has the headers that would let such a page read it.
+//! The token alone keeps unauthorized clients out, and prevents cross-site request forgery (CSRF):
+//! there is no cookie, so no browser sends it automatically. The host and origin checks also stop a
+//! page of another site that has obtained the token. No response has the CORS headers that would
+//! let such a page read it.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,17 +23,19 @@ use tokio::sync::Semaphore;
 use super::problem::Problem;
 use super::token::Token;
 
-/// The most requests that are answered at a time. Each may hold a body in memory.
+/// The concurrency limit. Each request may hold a body in memory.
 const REQUESTS_MAX: usize = 512;
 
-/// After a pause, the requests of this time may come at once.
+/// The burst size of the rate limit: after a pause, this much time's worth of requests may arrive
+/// at once.
 const BURST: Duration = Duration::from_secs(1);
 
-/// An extension of each response whose request had the token. A web server can prefer such connections.
+/// An extension on each response to an authenticated request. A web server can use it to prefer
+/// such connections.
 #[derive(Clone, Copy, Debug)]
 pub struct Admitted;
 
-/// Checks all requests, but for those about health.
+/// Checks all requests except the health checks.
 pub(super) struct Guard {
     token: Token,
     takes_any_host: bool,
@@ -81,7 +86,7 @@ impl Guard {
     }
 }
 
-/// Passes a request on if it may come in.
+/// The middleware: passes a request on if it is admitted.
 pub(super) async fn check(
     State(guard): State<Arc<Guard>>,
     request: Request,
@@ -103,7 +108,8 @@ pub(super) async fn check(
     for (name, value) in [
         (CACHE_CONTROL, "no-store"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // The address of the page has the token. With `no-referrer`, browsers would send no origin either.
+        // The dashboard's URL contains the token. With `no-referrer`, browsers would send no origin
+        // either.
         (REFERRER_POLICY, "strict-origin"),
     ] {
         let headers = response.headers_mut();
@@ -116,7 +122,8 @@ fn header<'a>(request: &'a Request, name: &HeaderName) -> Option<&'a str> {
     request.headers().get(name)?.to_str().ok()
 }
 
-/// Another site can make its own name lead here, but none of these.
+/// Whether the host is `localhost` or an IP address. With DNS rebinding another site can point its
+/// own name at this node, but it cannot use one of these hosts.
 fn is_local(host: &str) -> bool {
     host.parse::<Authority>().is_ok_and(|authority| {
         let name = authority.host().trim_matches(['[', ']']);
@@ -124,7 +131,8 @@ fn is_local(host: &str) -> bool {
     })
 }
 
-/// A browser that opens the page or a stream of events can send no header, so a `GET` may have the token in its query.
+/// The token that a request presents. A browser cannot set a header when it opens the dashboard or
+/// an event stream, so a `GET` may carry the token in its query.
 fn shown_token(request: &Request) -> Option<&str> {
     if let Some((scheme, token)) = header(request, &AUTHORIZATION).and_then(|it| it.split_once(' '))
         && scheme.eq_ignore_ascii_case("bearer")
@@ -136,7 +144,8 @@ fn shown_token(request: &Request) -> Option<&str> {
     pairs.find_map(|pair| pair.strip_prefix("token="))
 }
 
-/// Spaces requests out: each one books some time, and the bookings may run ahead of the clock by [`BURST`].
+/// A rate limiter (GCRA, equivalent to a token bucket): each request reserves some time, and the
+/// reservations may run ahead of the clock by [`BURST`].
 struct Rate {
     each: Duration,
     booked_until: Mutex<Instant>,

@@ -1,4 +1,5 @@
-//! Answers `/healthz` and `/readyz`. These requests need no token, so the answers name nobody.
+//! The liveness and readiness probes, `/healthz` and `/readyz`. They need no token, so their
+//! responses contain no names.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +15,16 @@ use tokio::time::{Instant, timeout};
 
 use super::problem::{self, Problem};
 
-/// A node whose inside takes longer to answer hangs.
+/// The liveness timeout: a node whose internal tasks take longer to respond counts as hung.
 const RESPOND_MAX: Duration = Duration::from_secs(5);
 
-/// An answer of the inside counts for so long. Anybody may ask, and must not keep the parts busy.
+/// How long a successful liveness check is cached. Unauthenticated clients must not be able to keep
+/// the shards busy.
 const FRESH: Duration = Duration::from_millis(500);
 
 struct Health {
     node: Node,
-    /// When the inside has last answered.
+    /// When the node's internal tasks last responded.
     responded: Mutex<Option<Instant>>,
 }
 

@@ -1,10 +1,12 @@
-//! Turns the MessagePack of a state or a call into JSON, and back, without knowing its type. What JSON has no form for becomes an object
-//! with one field:
+//! Converts the MessagePack of a state or a call to JSON and back, without knowing its type. A
+//! value that JSON cannot represent becomes an object with one field:
 //!
 //! ```text
-//!   {"$bytes": "AQI="}           bytes, in base64; also a number of 128 bits
-//!   {"$map": [[1, "a"], …]}      a map whose keys are not all texts, or that would look like one of these three
-//!   {"$msgpack": "y3/4AAAAAAAA"} anything else, as it was: NaN, or what is nested deeper than readers of JSON go
+//!   {"$bytes": "AQI="}            bytes, in base64; also a 128-bit number
+//!   {"$map": [[1, "a"], …]}       a map whose keys are not all strings, or that would look like
+//!                                 one of these three
+//!   {"$msgpack": "y3/4AAAAAAAA"}  anything else, verbatim: NaN, or nesting that is too deep for
+//!                                 JSON parsers
 //! ```
 
 use base64::Engine;
@@ -16,13 +18,15 @@ const BYTES: &str = "$bytes";
 const MAP: &str = "$map";
 const PACKED: &str = "$msgpack";
 
-/// The most arrays and objects within each other. `serde_json` reads 127, and a line has some of its own.
+/// The limit on the nesting of arrays and objects. `serde_json` parses 127 levels, and a line of an
+/// export adds some of its own.
 const DEPTH_MAX: usize = 100;
 
-/// The value of these bytes, in a form that JSON has.
+/// Deserializes MessagePack into a value that JSON can represent.
 pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
     let value = plain(unpack(bytes)?, 0);
-    // An `f32` comes back with 9 bytes in place of 5, and the state has to stay within its limit, with its version.
+    // An `f32` round-trips to 9 bytes in place of 5, and the state with its version must stay
+    // within its limit.
     let is_too_long = bytes.len() > VALUE_BYTES_MAX / 2
         && packed(value.clone())?.len() + 5 > VALUE_BYTES_MAX.max(bytes.len() + 5);
     Ok(if is_too_long {
@@ -32,7 +36,7 @@ pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
-/// The bytes of a value that was read from JSON.
+/// Serializes a value that was parsed from JSON to MessagePack.
 pub fn packed(value: Value) -> Result<Vec<u8>, String> {
     Ok(pack(&original(value)?))
 }
@@ -79,7 +83,7 @@ fn base64(bytes: &[u8]) -> Value {
     BASE64_STANDARD.encode(bytes).into()
 }
 
-/// Takes back what [`plain`] did.
+/// The inverse of [`plain`].
 pub(super) fn original(value: Value) -> Result<Value, String> {
     let mut fields = match value {
         Value::Array(items) => {
@@ -133,7 +137,7 @@ fn base64_of(text: &Value, tag: &str) -> Result<Vec<u8>, String> {
     bytes.ok_or(format!("{tag} must be a text in base64"))
 }
 
-/// Whether JSON can have this map as an object of its own.
+/// Whether this map can be a plain JSON object.
 fn is_object(fields: &[(Value, Value)]) -> bool {
     fields.iter().all(|(name, _)| name.is_str()) && tag_of(fields).is_none()
 }

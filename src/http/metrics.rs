@@ -1,4 +1,5 @@
-//! The vitals of a node for Prometheus. They are read when it asks. `examples/deploy/grafana.json` uses these names.
+//! `/metrics`: a node's vitals for Prometheus, read at each scrape. `examples/deploy/grafana.json`
+//! uses these names.
 
 use std::fmt;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ async fn show(State((node, own)): State<(Node, Arc<OwnMetrics>)>) -> impl IntoRe
 #[derive(Debug)]
 struct OfNode {
     node: Node,
-    /// Why the metrics of the program are missing.
+    /// Why the application's metrics are missing.
     own_failure: Option<String>,
 }
 

@@ -1,12 +1,14 @@
-//! A node's door for HTTP: its servers as JSON, its health, its metrics, and a page that shows the cluster. It needs the feature `http`.
+//! A node's HTTP API: its actors as JSON, health checks, metrics, and a dashboard of the cluster.
+//! It needs the feature `http`.
 //!
 //! ```text
-//!   request ─► guard ─┬─ servers ─ exposed, json read, call, cast, delete, list, follow
-//!   (host, origin,    ├─ cluster                 the vitals of all members, for the page
+//!   request ─► guard ─┬─ servers ─ exposed, json   read, call, cast, delete, list, follow
+//!   (host, origin,    ├─ cluster                   the vitals of all members, for the dashboard
 //!    token, limits)   └─ metrics
 //! ```
-//! [`Http`] makes a `tower` service, which your web server mounts beside its own routes. It listens nowhere, and installs
-//! nothing global. The guide has [the requests](statekeeper::guide::http), and [what to watch](statekeeper::guide::monitoring).
+//! [`Http`] builds a `tower` service, which your web server mounts beside its own routes. It opens
+//! no socket, and installs nothing global. The guide describes [the
+//! requests](statekeeper::guide::http), and [what to monitor](statekeeper::guide::monitoring).
 //!
 //! ```no_run
 //! use statekeeper::http::{Http, Token};
@@ -20,8 +22,9 @@
 //! # }
 //! ```
 
-// The program compiles these files as a module of its own, so they use only the public API. If the program switched the feature on, each
-// program with the default features would link `serde_json` and `http`, whose impls break type inference.
+// The binary compiles these files as a module of its own, so they use only the public API. If the
+// binary enabled the feature, every application with the default features would link `serde_json`
+// and `http`, whose impls break type inference.
 
 mod cluster;
 mod exposed;
@@ -55,10 +58,10 @@ pub use guard::Admitted;
 pub use service::{Body, Service};
 pub use token::{Token, TokenError};
 
-/// How many requests a second the door takes, unless [`Http::rate_max`] says otherwise.
+/// The default rate limit, in requests per second. [`Http::rate_max`] overrides it.
 pub const RATE_MAX: u32 = 50_000;
 
-/// Says what the door shows, and to whom.
+/// A builder for the HTTP API: which actor types it exposes, and to which clients.
 pub struct Http {
     node: Node,
     token: Token,
@@ -70,7 +73,8 @@ pub struct Http {
 }
 
 impl Http {
-    /// A door to that node, for clients that have the token. The node [counts its calls](Node::count_calls) from now on.
+    /// An HTTP API for that node, for clients that present the token. The node [counts its
+    /// calls](Node::count_calls) from now on.
     pub fn new(node: &Node, token: Token) -> Self {
         node.count_calls();
         Self {
@@ -84,26 +88,30 @@ impl Http {
         }
     }
 
-    /// Lets clients read, call, list and delete the servers of that type, whichever nodes host it. They can make each of its calls, also
-    /// those that you meant for timers and other servers.
+    /// Lets clients read, call, list and delete the actors of that type, whichever nodes host it.
+    /// Clients can make any of its calls, including those that you meant for timers and other
+    /// actors.
     #[must_use]
     pub fn expose<G: GenServer>(mut self) -> Self {
         self.types.add::<G>(false);
         self
     }
 
-    /// Like [`expose`](Self::expose), but each answer [waits for the disks](statekeeper::Server::sure).
+    /// Like [`expose`](Self::expose), but each call is [durable](statekeeper::Server::sure): its
+    /// reply waits for the fsync.
     #[must_use]
     pub fn expose_sure<G: GenServer>(mut self) -> Self {
         self.types.add::<G>(true);
         self
     }
 
-    /// Shows your own metrics at `/metrics`, before those of the node. The door calls `text` at each request, and each further function
-    /// that you give it. They return the text format of OpenMetrics or of Prometheus, from whichever crate you like.
+    /// Serves your own metrics at `/metrics`, before those of the node. Each scrape calls `text`,
+    /// and every other function added this way. The functions return the text format of OpenMetrics
+    /// or Prometheus, from any crate you like.
     ///
-    /// These functions may block. If one fails or panics, or they take more than five seconds, the answer has the gauge
-    /// `statekeeper_own_metrics_failed` in place of your metrics.
+    /// The functions may block. If one fails or panics, or together they take more than five
+    /// seconds, the response has the gauge `statekeeper_own_metrics_failed` in place of your
+    /// metrics.
     ///
     /// ```
     /// # use statekeeper::http::Http;
@@ -124,22 +132,23 @@ impl Http {
         self
     }
 
-    /// Takes requests for any host. By default the door takes only those for `localhost` and for IP addresses. Say this only where TLS
-    /// protects the token on its way.
+    /// Accepts requests for any host name. By default only `localhost` and IP addresses are
+    /// accepted. Use this only where TLS protects the token in transit.
     #[must_use]
     pub fn any_host(mut self) -> Self {
         self.takes_any_host = true;
         self
     }
 
-    /// Sets how many requests a second the door takes, at least one. Further ones get the status 429. Requests without the token do not count.
+    /// Sets the rate limit in requests per second, at least one. Further requests get the
+    /// status 429. Requests without the token do not count.
     #[must_use]
     pub fn rate_max(mut self, requests: u32) -> Self {
         self.rate_max = requests.max(1);
         self
     }
 
-    /// Gives the page buttons that end and start nodes.
+    /// Gives the dashboard buttons that kill and start nodes.
     #[doc(hidden)]
     #[must_use]
     pub fn switches(mut self, switches: Arc<dyn Switches>) -> Self {
@@ -147,7 +156,7 @@ impl Http {
         self
     }
 
-    /// Makes the service. It keeps the node running, as any handle does.
+    /// Builds the service. Like any handle, it keeps the node running.
     pub fn service(self) -> Service {
         let guard = Guard::new(self.token, self.takes_any_host, self.rate_max);
         let types = self.types.names();

@@ -1,4 +1,5 @@
-//! The metrics of the program that has mounted the door. Whatever its functions do, the node's own metrics and alarms stay visible.
+//! The custom metrics of the application that mounts the HTTP API. If its functions fail, panic or
+//! hang, the node's own metrics and alarms stay visible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +9,14 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// How long the functions may take together. Prometheus waits twice as long.
+/// The timeout for all functions together: half of Prometheus's scrape timeout.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A function that writes metrics as text.
+/// A function that returns metrics as text.
 pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
 
-/// The functions of the program. They run for one request at a time, so those that hang take one thread.
+/// The application's functions. They run for one request at a time, so hung functions block only
+/// one thread.
 pub(super) struct OwnMetrics(Option<Arc<Mutex<Vec<Source>>>>);
 
 impl OwnMetrics {
@@ -22,7 +24,7 @@ impl OwnMetrics {
         Self((!sources.is_empty()).then(|| Arc::new(Mutex::new(sources))))
     }
 
-    /// The lines of all functions, or why there are none.
+    /// The output of all functions, or why there is none.
     pub(super) async fn text(&self) -> Result<String, String> {
         let Some(sources) = self.0.clone() else {
             return Ok(String::new());
@@ -49,7 +51,8 @@ fn write(sources: &[Source]) -> Result<String, BoxError> {
     Ok(all)
 }
 
-/// Prometheus refuses the whole text if it has an end before its end, or what only the older format allows.
+/// Whether to keep a line. Prometheus rejects the whole response if it has an early `# EOF`, or
+/// syntax that only the older format allows.
 fn is_kept(line: &str) -> bool {
     match Vec::from_iter(line.split_whitespace().take(4))[..] {
         [] | ["#", "TYPE", _, "untyped"] => false,

@@ -1,4 +1,4 @@
-//! The two files that the door serves: the page, and the description of all requests.
+//! The two static files of the HTTP API: the dashboard and the OpenAPI document.
 
 use axum::Router;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
@@ -15,7 +15,8 @@ pub(super) fn routes() -> Router {
         .route("/openapi.json", get(description))
 }
 
-/// The browser runs only the page's own script, loads nothing from elsewhere, and shows the page in no frame of another one.
+/// Serves the dashboard with a content security policy: the browser runs only its own script, loads
+/// nothing from elsewhere, and never shows it in a frame.
 async fn page() -> impl IntoResponse {
     let nonce = format!("{:032x}", rand::random::<u128>());
     let policy = format!(

@@ -1,4 +1,5 @@
-//! Errors as problem details (RFC 9457). Each says what happened, what to do, and in `outcome` whether anything has changed.
+//! Error responses as problem details (RFC 9457). Each says what happened, what to do, and in
+//! `outcome` whether anything has changed.
 
 use std::fmt::Display;
 
@@ -9,14 +10,14 @@ use serde::Serialize;
 use statekeeper::foreign::{self, Unanswered};
 use statekeeper::{CallError, Outcome};
 
-/// The most characters of a detail, which may repeat what the client has sent.
+/// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
 
-/// Why a request has no answer.
+/// Why a request failed.
 #[derive(Debug)]
 pub(super) struct Problem {
     status: StatusCode,
-    /// A word for programs. It never changes.
+    /// A stable, machine-readable error code.
     code: &'static str,
     detail: String,
     outcome: Outcome,
@@ -38,7 +39,7 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
-    /// The door has as many of these as it may have.
+    /// Load shedding: the HTTP API has reached its limit of `what`.
     pub(super) fn busy(what: &str) -> Self {
         let detail = format!("this node has too many {what}; try again, or ask another node");
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
@@ -50,7 +51,7 @@ impl From<CallError> for Problem {
         let code = foreign::code(&error);
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
-            // A server that has forgotten a refusal says only this.
+            // An actor that no longer remembers the value of a refusal replies only with this word.
             CallError::Failed(ref reason) if reason == "refused" => {
                 "; its server has forgotten why; ask with a new Idempotency-Key"
             }
@@ -127,7 +128,7 @@ pub(super) async fn no_method(method: Method) -> Problem {
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, "no_route", detail)
 }
 
-/// A successful answer in JSON. It ends with a line break, for people at a terminal.
+/// A successful response in JSON. It ends with a line break, for use in a terminal.
 pub(super) fn answer(value: &impl Serialize) -> Response {
     let text = serde_json::to_string(value).expect("our answers have only what JSON has");
     ([(CONTENT_TYPE, "application/json")], text + "\n").into_response()

@@ -1,4 +1,5 @@
-//! The requests to servers: read, call, cast, delete, list, find, and follow.
+//! The HTTP routes for actors: read, call, cast, delete, list, count, locate, and follow as
+//! server-sent events.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,24 +28,25 @@ use super::exposed::{Address, Types};
 use super::json;
 use super::problem::{Problem, answer};
 
-/// The most bytes of a body.
+/// The size limit of a request body, in bytes.
 const BODY_MAX: usize = 1 << 20;
-/// How long a client may take to send a body.
+/// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
-/// The most bytes of an `Idempotency-Key`.
+/// The size limit of an `Idempotency-Key`, in bytes.
 const ID_MAX: usize = 255;
-/// How many names a page has, by default and at most.
+/// The default and the maximum page size of a listing.
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
-/// The most lists that are made at a time. For each, all nodes look at all their names.
+/// The concurrency limit of listings. Each one is a key scan on all nodes.
 const LISTS_MAX: usize = 4;
-/// How long a further list waits for its turn.
+/// How long a further listing waits for a permit.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The most keys in one question for places.
+/// The limit on the keys in one request to `/places`.
 const PLACES_MAX: usize = 256;
-/// The most streams of changes at a time.
+/// The limit on concurrent event streams.
 const STREAMS_MAX: usize = 512;
-/// The least time between two events of a stream. Changes meanwhile make one event.
+/// The minimum interval between two events of a stream. Changes within it are coalesced into one
+/// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
 struct Servers {
@@ -56,7 +58,7 @@ struct Servers {
 
 type Shared = State<Arc<Servers>>;
 
-/// The routes of a program may have parameters around ours, so these have names.
+/// An application's routes may add path parameters around ours, so ours are extracted by name.
 #[derive(Deserialize)]
 struct OfType {
     server_type: String,
@@ -68,7 +70,7 @@ struct OfServer {
     server_key: String,
 }
 
-/// A misspelt prefix must not select all servers, so other parameters are refused.
+/// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Listing {
@@ -114,7 +116,7 @@ impl Servers {
         Address { node, key, id }
     }
 
-    /// Makes a list when it has its turn.
+    /// Runs a listing within the concurrency limit.
     async fn in_turn<T>(
         &self,
         list: impl Future<Output = Result<T, Problem>>,
@@ -166,7 +168,7 @@ async fn delete(
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     let of = parameters(path)?;
-    // A client that has used this key for a call must not get the answer of that call.
+    // A client that has used this key for a call must not get the deduplicated reply of that call.
     let id = id_of(&headers)?.map(|id| CallId::from(("delete", id)));
     let exposed = s.types.get(&of.server_type)?;
     match exposed.delete(s.at(&of.server_key, id)).await? {
@@ -188,7 +190,7 @@ async fn list(
             "the limit must be 1 to {PAGE_MAX}"
         )));
     }
-    // One more name tells whether there is a next page.
+    // Fetch one extra name to detect whether there is a next page.
     let listed = s.in_turn(async {
         if !wanted.here {
             let names = exposed.names(&s.node, &wanted.prefix);
@@ -247,7 +249,8 @@ async fn changes(
     let of = parameters(path)?;
     let place = Arc::clone(&s.streams).try_acquire_owned();
     let place = place.map_err(|_| Problem::busy("streams of changes"))?;
-    // The first read gives a wrong name, or a node that does not serve, the status that a stream cannot have later.
+    // Read once first, so that a bad name or a node that does not serve gets an error status. A
+    // stream cannot change its status later.
     let exposed = s.types.get(&of.server_type)?;
     exposed.state(s.at(&of.server_key, None)).await?;
     let follower = Follower {
@@ -259,11 +262,12 @@ async fn changes(
     };
     let events = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
     let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
-    // Otherwise nginx would hold the events back.
+    // Otherwise nginx would buffer the events.
     Ok(([("x-accel-buffering", "no")], events).into_response())
 }
 
-/// One stream of changes. It reads only when the client has taken the event before, so nothing piles up for a slow one.
+/// One stream of changes, with backpressure: it reads only after the client has consumed the
+/// previous event, so nothing queues up for a slow client.
 struct Follower {
     servers: Arc<Servers>,
     of: OfServer,
@@ -274,7 +278,8 @@ struct Follower {
 }
 
 impl Follower {
-    /// None ends the stream: the node leaves, ceases to serve, or cannot read the state. The next request of the client is told why.
+    /// The next event. None ends the stream: the node is leaving, has stopped serving, or cannot
+    /// read the state. The client's next request gets the reason.
     async fn next(&mut self) -> Option<Event> {
         let servers = Arc::clone(&self.servers);
         tokio::select! {
@@ -293,7 +298,7 @@ impl Follower {
             let version = exposed.changed(at, self.seen).await.ok()?;
             let state = match exposed.state(at).await {
                 Ok(state) => state,
-                // Its node may be lost just now.
+                // The actor may be failing over.
                 Err(error) if error.is_temporary() && self.told.is_some() => continue,
                 Err(_) => return None,
             };
@@ -321,7 +326,8 @@ fn no_server(of: &OfServer) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
 }
 
-/// The id of a call. Some clients send the key in double quotes, as the draft of the header wants it.
+/// The request id from the `Idempotency-Key`. Some clients send the key in double quotes, as the
+/// header's draft standard requires.
 fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
     let Some(value) = headers.get("idempotency-key") else {
         return Ok(None);
@@ -338,7 +344,7 @@ async fn call_of(headers: &HeaderMap, body: Body) -> Result<Value, Problem> {
     json::original(json_of(headers, body).await?).map_err(Problem::bad)
 }
 
-/// Reads a body. A form in a page of another site cannot have this content type.
+/// Reads a JSON body. A cross-site form cannot send this content type.
 async fn json_of<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
     let kind = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
     let kind = kind.and_then(|kind| kind.split(';').next());

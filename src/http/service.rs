@@ -1,4 +1,5 @@
-//! The door as a web server sees it. Its types are those of `http` 1, `http-body` 1 and `tower`, so a new release of axum breaks no program.
+//! The HTTP API as a `tower` service. Its public types are those of `http` 1, `http-body` 1 and
+//! `tower`, so a new release of axum breaks no application.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -11,11 +12,12 @@ use futures_util::future::{BoxFuture, TryFutureExt};
 use http_body::{Frame, SizeHint};
 use statekeeper::BoxError;
 
-/// The door as a `tower` service. Clones share its limits. The limits of connections are those of the web server that mounts it.
+/// The HTTP API as a `tower` service. Clones share its limits. Connection limits are up to the web
+/// server that mounts it.
 #[derive(Clone, Debug)]
 pub struct Service(Router);
 
-/// The body of an answer of the [`Service`].
+/// The body of a response of the [`Service`].
 #[derive(Debug)]
 pub struct Body(axum::body::Body);
 

@@ -1,4 +1,5 @@
-//! The secret that a client must show. It is in a file, since other users of a machine can read the arguments of a process.
+//! The bearer token of the HTTP API. It is read from a file, since other users of a machine can see
+//! the arguments of a process.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -12,7 +13,7 @@ use tempfile::NamedTempFile;
 const CHARS_MIN: usize = 16;
 const CHARS_MAX: usize = 512;
 
-/// The secret of a door. All nodes behind one load balancer need the same.
+/// The bearer token of an HTTP API. All nodes behind one load balancer need the same one.
 #[derive(Clone)]
 pub struct Token(String);
 
@@ -25,10 +26,11 @@ pub struct TokenError {
 }
 
 impl Token {
-    /// Reads the token in that file. If there is no such file, this makes one with a random token, which only this user can read.
+    /// Reads the token in that file. If the file does not exist, creates it with a random token,
+    /// readable only by this user.
     ///
     /// # Errors
-    /// See [`read`](Self::read), or the file cannot be made.
+    /// See [`read`](Self::read), or the file cannot be created.
     pub fn read_or_create(path: impl AsRef<Path>) -> Result<Self, TokenError> {
         let path = path.as_ref();
         if fs::symlink_metadata(path).is_err() {
@@ -43,7 +45,8 @@ impl Token {
     /// Reads the token in that file.
     ///
     /// # Errors
-    /// The file cannot be read, or everybody can read it. Or it has something else than one word of 16 to 512 letters, digits and `-._~`.
+    /// The file cannot be read, or is world-readable. Or it holds anything other than one word of
+    /// 16 to 512 letters, digits and `-._~`.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, TokenError> {
         let path = path.as_ref();
         read(path).map(Self).map_err(|reason| TokenError {
@@ -52,12 +55,13 @@ impl Token {
         })
     }
 
-    /// The secret itself. It can stand in a URL as it is.
+    /// The secret itself. It is URL-safe.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether a client has shown this token. The time that this takes tells only its length.
+    /// Whether a client has presented this token. The comparison takes constant time, and leaks
+    /// only the length.
     pub(super) fn is(&self, shown: &str) -> bool {
         self.0.as_bytes().ct_eq(shown.as_bytes()).into()
     }
@@ -69,7 +73,8 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Two nodes that start at once must agree, so the file gets its name when it is whole, and replaces none.
+/// Creates the token file atomically. Two nodes that start at once must agree, so the file gets its
+/// name only when it is complete, and never replaces another.
 fn create(path: &Path) -> io::Result<()> {
     let dir = path.parent().filter(|dir| *dir != Path::new(""));
     let mut draft = NamedTempFile::new_in(dir.unwrap_or(Path::new(".")))?;
@@ -90,7 +95,7 @@ fn read(path: &Path) -> Result<String, String> {
         }
         _ => format!("cannot be read: {error}; name a file that this user can read"),
     };
-    // We look before we open: a pipe would keep us waiting for a writer.
+    // Check the file type before opening: opening a FIFO would block until it has a writer.
     let meta = fs::metadata(path).map_err(unreadable)?;
     if !meta.is_file() {
         return Err("is not a file; name one".to_owned());

@@ -1,6 +1,8 @@
-//! Real nodes in the process of a test, which can kill them, cut them off, and start them again.
+//! An in-process test cluster of real nodes, with fault injection: kills, network partitions, power
+//! loss and restarts.
 //!
-//! A thread plays the process of each node: it has a tokio runtime, in which all of the node runs, and both end together.
+//! A thread simulates the process of each node. It owns the tokio runtime in which the whole node
+//! runs, and both end together.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -25,15 +27,17 @@ use crate::protocol::members::Status;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
-/// How long the nodes may take to become one cluster. They need less than a second, on a machine that has time for them.
+/// The timeout for the nodes to form one cluster. They need less than a second on a machine that is
+/// not overloaded.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// The pause between two looks at the nodes.
+/// The interval for polling the nodes.
 const LOOK: Duration = Duration::from_millis(2);
-/// How long a killed node may take to end. Only a handler that blocks its thread needs longer, and goes on without its node.
+/// The timeout for a killed node to stop. Only a handler that blocks its thread needs longer, and
+/// it then outlives its node.
 const END_MAX: Duration = Duration::from_secs(5);
 
-/// A cluster of real nodes in this process. A test calls them, and can [kill](Self::kill) nodes, [cut](Self::cut) connections, and
-/// [start](Self::restart) nodes again.
+/// A cluster of real nodes in this process. A test calls them, and can [kill](Self::kill) nodes,
+/// [partition](Self::cut) the network, and [restart](Self::restart) nodes.
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -47,7 +51,9 @@ const END_MAX: Duration = Duration::from_secs(5);
 /// #     type State = i64;
 /// #     type Call = Add;
 /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-/// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64) -> Result<Answer, BoxError> {
+/// #     async fn handle_call(
+/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut i64,
+/// #     ) -> Result<Answer, BoxError> {
 /// #         *total += n;
 /// #         to.reply(total)
 /// #     }
@@ -65,25 +71,28 @@ const END_MAX: Duration = Duration::from_secs(5);
 /// }
 /// ```
 ///
-/// The nodes are numbered from 0. They find each other on this machine only, and leave nothing behind when this is dropped. They run in
-/// threads of their own, so a test that pauses tokio's clock can't use them.
+/// The nodes are numbered from 0. They connect only to each other on this machine, and leave
+/// nothing behind when the cluster is dropped. They run in threads of their own, so a test that
+/// pauses tokio's clock cannot use them.
 pub struct Cluster {
     cuts: Arc<Cuts>,
     builder: Box<dyn Fn(Config) -> NodeBuilder + Send + Sync>,
     lives: Mutex<Vec<Life>>,
-    /// The files of the nodes. They are removed last.
+    /// The files of the nodes. The last field, so that they are removed last.
     files: Files,
 }
 
 impl Cluster {
-    /// Starts so many nodes, and waits until they are [ready](Self::ready).
+    /// Starts that many nodes, and waits until they are [ready](Self::ready).
     ///
-    /// `builder` makes each of them, as your program does. It may change the [`Config`] that it gets, for example
-    /// [`backups`](Config::backups). This one has short [timings](Config::timings). Name, addresses and files stay those of the test,
-    /// and there is no guardian.
+    /// `builder` builds each node, as your application does. It may change the [`Config`] that it
+    /// gets, for example [`backups`](Config::backups). That config has short
+    /// [timings](Config::timings). The name, addresses and files cannot be changed, and there is no
+    /// guardian.
     ///
     /// # Errors
-    /// There are fewer than two nodes, or one cannot start, or they do not become one cluster within a minute.
+    /// There are fewer than two nodes, or one cannot start, or they do not form one cluster within
+    /// a minute.
     pub async fn start(
         nodes: usize,
         builder: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
@@ -108,11 +117,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Waits until all nodes that run are one cluster, and have all backups in place. Then the next one may be lost.
-    /// After a [cut](Self::cut), the nodes need a moment until they notice it.
+    /// Waits until all running nodes form one cluster and have all backups in place. The cluster
+    /// can then tolerate the next failure. After a [partition](Self::cut), the nodes need a moment
+    /// to notice it.
     ///
     /// # Errors
-    /// That takes more than a minute. The text shows what each node sees.
+    /// That takes more than a minute. The error shows each node's view.
     pub async fn ready(&self) -> Result<(), BoxError> {
         let ready = async {
             while !self.is_ready() {
@@ -131,7 +141,7 @@ impl Cluster {
         Err(text.into())
     }
 
-    /// The node of that number, in its latest life. If it was killed, its calls fail with
+    /// The latest incarnation of the node with that number. If it was killed, its calls fail with
     /// [`CallError::Leaving`](crate::CallError::Leaving).
     ///
     /// # Panics
@@ -142,23 +152,25 @@ impl Cluster {
         lock(&self.lives)[node].node.clone()
     }
 
-    /// Kills a node, as the end of its process would: its connections end, and the others hear nothing of it. Its actors and their tasks
-    /// are gone when this returns. Does nothing if the node does not run.
+    /// Kills a node, as if its process had died: its connections close, and the other nodes get no
+    /// notice. Its actors and their tasks are gone when this returns. Does nothing if the node is
+    /// not running.
     ///
-    /// The others take over after less than a second, and calls wait for that long. Before you kill the next node, wait until they are
-    /// [ready](Self::ready): a server has one backup, unless you configure more.
+    /// The other nodes take over in less than a second, and calls wait meanwhile. Before you kill
+    /// the next node, wait until the cluster is [ready](Self::ready): an actor has one backup,
+    /// unless you configure more.
     ///
     /// # Panics
     /// There is no such node.
     pub async fn kill(&self, node: usize) {
         self.check(node);
         let process = lock(&self.lives)[node].process.take();
-        // If the runtime of the test ends, nobody waits.
+        // This fails only if the test's runtime is shutting down.
         let _ = tokio::task::spawn_blocking(|| drop(process)).await;
     }
 
-    /// Starts a node again under its name, with nothing but its files, and waits until it answers. If it runs, it is killed first; for
-    /// an upgrade, let it [leave](Node::leave) before.
+    /// Restarts a node under its name, with nothing but its files, and waits until it serves. A
+    /// running node is killed first; to test an upgrade, let it [leave](Node::leave) before.
     ///
     /// # Errors
     /// The node cannot start, or finds no cluster within a minute.
@@ -178,8 +190,9 @@ impl Cluster {
         }
     }
 
-    /// Cuts the power of all nodes at the same moment. They end as by [`kill`](Self::kill), and their [disks](NodeBuilder::disk) keep
-    /// only what they had synced. [`power_on`](Self::power_on) starts them again.
+    /// Simulates a power loss of all nodes at the same moment. They stop as with
+    /// [`kill`](Self::kill), and their [disks](NodeBuilder::disk) keep only what was fsynced.
+    /// [`power_on`](Self::power_on) restarts them.
     pub async fn power_off(&self) {
         let processes: Vec<Process> = {
             let mut lives = lock(&self.lives);
@@ -188,15 +201,16 @@ impl Cluster {
             processes.collect()
         };
         let end = |mut processes: Vec<Process>| processes.iter_mut().for_each(|it| it.lives = None);
-        // If the runtime of the test ends, nobody waits.
+        // This fails only if the test's runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || end(processes)).await;
     }
 
-    /// Starts all nodes that do not run, with nothing but their files, and waits until the cluster is [ready](Self::ready). Nodes with
-    /// [disks](NodeBuilder::disk) go on with what these have. Without disks, the cluster begins empty.
+    /// Starts all stopped nodes, with nothing but their files, and waits until the cluster is
+    /// [ready](Self::ready). Nodes with [disks](NodeBuilder::disk) restore their records. Without
+    /// disks, the cluster starts empty.
     ///
     /// # Errors
-    /// A node cannot start, or the nodes do not become one cluster within a minute.
+    /// A node cannot start, or the nodes do not form one cluster within a minute.
     pub async fn power_on(&self) -> Result<(), BoxError> {
         let has_stopped = |node: &usize| self.node(*node).view().status == Status::Leaving;
         let stopped: Vec<usize> = (0..self.files.nodes).filter(has_stopped).collect();
@@ -211,9 +225,10 @@ impl Cluster {
         self.ready().await
     }
 
-    /// Breaks the way between two nodes: what they send each other does not arrive, and nobody tells them. After a moment, a third node
-    /// that reaches both passes it on. So to cut a node off, cut it from all others: it stops answering within a second, and the
-    /// others take over after two.
+    /// Partitions two nodes from each other: their messages do not arrive, and neither gets an
+    /// error. After a moment, a third node that reaches both relays the messages. So to isolate a
+    /// node, partition it from all others: it stops serving within a second, and the others take
+    /// over after two.
     ///
     /// # Panics
     /// There is no such node.
@@ -225,7 +240,7 @@ impl Cluster {
         self.cuts.set(addr(one), addr(other), true);
     }
 
-    /// Ends all cuts. What was sent meanwhile arrives now.
+    /// Ends all partitions. Messages that were sent meanwhile arrive now.
     pub fn heal(&self) {
         self.cuts.heal();
     }
@@ -258,7 +273,7 @@ impl Cluster {
         let views: Vec<ViewInfo> = running.iter().map(Node::view).collect();
         views.iter().all(|view| {
             let is_whole = view.members.iter().eq(names.iter().copied());
-            // A node that has just begun its next life has the same name as before.
+            // Compare the epochs too: a new incarnation has the same name as the previous one.
             is_whole && view.status == Status::Serving && view.epoch == views[0].epoch
         })
     }
@@ -276,7 +291,7 @@ impl fmt::Debug for Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let mut lives = lock(&self.lives);
-        // All of them end at once, and then we wait for each.
+        // Signal all processes first, and then join each.
         for process in lives.iter_mut().flat_map(|life| &mut life.process) {
             process.lives = None;
         }
@@ -284,16 +299,17 @@ impl Drop for Cluster {
     }
 }
 
-/// The latest life of a node.
+/// The latest incarnation of a node.
 struct Life {
     node: Node,
     /// None when the node was killed.
     process: Option<Process>,
 }
 
-/// A thread that plays the process of a node. Dropping this kills the node, and waits for its end.
+/// A thread that simulates the process of a node. Dropping this kills the node, and waits until it
+/// has stopped.
 struct Process {
-    /// The process lives until this is dropped.
+    /// The process runs until this is dropped.
     lives: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -331,7 +347,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.lives = None;
         if let Some(thread) = self.thread.take() {
-            // The panic of a node has been reported.
+            // A panic of the node has already been printed.
             let _ = thread.join();
         }
     }
@@ -355,7 +371,7 @@ fn run(
     runtime.block_on(async {
         match builder.start().await {
             Ok(node) => {
-                // If nobody waits for the node any more, it ends at once.
+                // If the receiver is gone, the node stops at once.
                 let _ = started.send(Ok(node.clone()));
                 let _ = ends.await;
                 let _ = timeout(END_MAX, node.crash()).await;
@@ -366,7 +382,8 @@ fn run(
     runtime.shutdown_timeout(END_MAX);
 }
 
-/// The folder of a cluster, and its address: all of 127.0.0.0/8 is this machine, so that no other program takes a port of the cluster.
+/// The temporary directory of a cluster, and its IP address. All of 127.0.0.0/8 is loopback, so a
+/// random address keeps other programs off the cluster's ports.
 struct Files {
     dir: PathBuf,
     ip: Ipv4Addr,
@@ -395,7 +412,7 @@ impl Files {
         (self.ip, PORTS.start() + node as u16)
     }
 
-    /// The configuration of a node that finds the others, and nobody else.
+    /// The configuration of a node that finds the other nodes of this cluster, and no others.
     fn config(&self, node: usize) -> Config {
         let name = |node| format!("node{node}@{}", self.ip);
         let peer = |node| format!("{}:{}", name(node), self.addr(node).1);
@@ -419,7 +436,7 @@ impl Files {
 
 impl Drop for Files {
     fn drop(&mut self) {
-        // What cannot be removed is in the system's folder for such files.
+        // Any leftovers are in the system's temporary directory.
         let _ = fs::remove_dir_all(&self.dir);
     }
 }

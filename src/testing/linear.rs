@@ -1,15 +1,16 @@
-//! Is there one order of all calls that explains every answer and agrees with the clock? The handler itself says what an answer
-//! must be.
+//! A linearizability checker: searches for one order of all calls that explains every reply and
+//! respects real time. The handler itself is the sequential specification.
 //!
-//! The search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe ("Testing for
-//! linearizability", 2017): take a call that began before any other one was answered, see whether its answer fits the state, go
-//! on, and step back where nothing fits.
+//! The algorithm is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with
+//! the memoization of Lowe ("Testing for linearizability", 2017): pick a call that began before any
+//! other pending one was answered, check that its reply fits the state, continue, and backtrack
+//! where nothing fits.
 
 use std::collections::HashSet;
 
 use crate::protocol::blob::Blob;
 
-/// The most calls in one history: a set of them is the bits of a number.
+/// The limit on the calls in one history: a set of calls is a bit mask.
 pub(super) const CALLS_MAX: usize = 64;
 
 /// A call, as its client saw it.
@@ -17,14 +18,15 @@ pub(super) const CALLS_MAX: usize = 64;
 pub(super) struct Call {
     pub(super) call: Blob,
     pub(super) begun: u64,
-    /// The answer, and when it came. None: the outcome is unknown.
+    /// The reply, and when it arrived. None if the outcome is unknown.
     pub(super) answer: Option<(u64, Blob)>,
 }
 
-/// Searches for the order. `apply` gives a call to a state, and returns the next state and the answer.
+/// Searches for a linearization. `apply` runs a call on a state, and returns the next state and the
+/// reply.
 ///
 /// # Errors
-/// There is none. Returns the calls that the best attempt has explained.
+/// The history is not linearizable. Returns the calls that the best attempt explained.
 pub(super) fn check(
     calls: &[Call],
     apply: &mut impl FnMut(&Blob, &Call) -> (Blob, Blob),
@@ -71,7 +73,7 @@ pub(super) fn check(
 mod tests {
     use super::*;
 
-    /// A sum, to which each call adds a number. The answer is the sum.
+    /// A counter to which each call adds a number. The reply is the sum.
     fn add(state: &Blob, call: &Call) -> (Blob, Blob) {
         let sum = state.first().unwrap_or(&0) + call.call[0];
         (Blob::from(&[sum]), Blob::from(&[sum]))

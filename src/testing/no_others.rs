@@ -1,4 +1,4 @@
-//! A server under test has no others to call.
+//! A stub environment for an actor that is tested in isolation.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::error::CallError;
 use crate::protocol::engine::Request;
 use crate::protocol::types::KeyRef;
 
-/// There are no other servers, and the clock stands still.
+/// Calls to other actors fail, and the clock stands still.
 pub(super) struct NoOthers {
     pub(super) now_ms: u64,
 }
 
 impl Calls for NoOthers {
-    /// No retry helps.
+    /// True, so that callers do not retry.
     fn is_leaving(&self) -> bool {
         true
     }

@@ -1,5 +1,5 @@
-//! One server in the simulated world, with a test that the user need not write: some clients make calls, and one order of these calls must
-//! explain all answers.
+//! A ready-made linearizability test of one actor in the simulator: concurrent clients make calls,
+//! and one order of those calls must explain all replies.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -24,16 +24,18 @@ use super::linear::{self, Call};
 use super::no_others::NoOthers;
 use super::world::{BEGIN_MS, Port, STEPS_MAX, Types, World, YIELDS_MAX, shown, this_node, value};
 
-/// How many calls there are in a run: fewer than a server remembers, so that no retry comes too late.
+/// The number of calls in a run. It is smaller than the dedup window, so that no retry comes too
+/// late.
 const CALLS: usize = 28;
 const CLIENTS: usize = 4;
-/// How long a client waits for an answer until it asks another node.
+/// How long a client waits for a reply before it retries on another node.
 const PATIENCE: Duration = Duration::from_millis(400);
 /// How often a client tries one call.
 const TRIES_MAX: usize = 100;
 
-/// Runs a server of your own through losses of nodes, splits, retries, crashes and restarts, once for each seed. `call` makes a
-/// call of a number. The answers of the cluster must be those that one server would have given that was never disturbed.
+/// Checks that an actor of your own is linearizable under node failures, partitions, retries,
+/// crashes and restarts, in one run per seed. `call` builds a call from a random number. The
+/// cluster's replies must be those that one actor would have given without any fault.
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -46,7 +48,9 @@ const TRIES_MAX: usize = 100;
 /// #     type State = u64;
 /// #     type Call = Add;
 /// #     async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
-/// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut u64) -> Result<Answer, BoxError> {
+/// #     async fn handle_call(
+/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut u64,
+/// #     ) -> Result<Answer, BoxError> {
 /// #         *total += n;
 /// #         to.reply(total)
 /// #     }
@@ -54,12 +58,14 @@ const TRIES_MAX: usize = 100;
 /// statekeeper::testing::simulate(0..10, || Counter, |number| Add(number % 100, ReplyTo::NOBODY));
 /// ```
 ///
-/// So the handler must depend on nothing but the state, the call and [`Context::now`](crate::Context::now): not on the wall clock, on
-/// random numbers, or on what it did before. It must not wait for anything. Its key is `simulated`. Calls to other servers fail here, and
-/// timers do not fire: a [`Simulation`](super::Simulation) has both.
+/// So the handler must be deterministic: it may depend only on the state, the call and
+/// [`Context::now`](crate::Context::now), not on the wall clock, random numbers, or its own earlier
+/// runs. It must not wait for anything. Its key is `simulated`. Calls to other actors fail here,
+/// and timers do not fire; a [`Simulation`](super::Simulation) supports both.
 ///
 /// # Panics
-/// No order of the calls explains the answers: the message has the seed and a short story. Or no call of any seed succeeded.
+/// No order of the calls explains the replies: the message has the seed and a short trace. Or no
+/// call of any seed succeeded.
 pub fn simulate<G: GenServer>(
     seeds: Range<u64>,
     server: impl Fn() -> G,
@@ -84,7 +90,8 @@ pub fn simulate<G: GenServer>(
     }
 }
 
-/// One run. If no call succeeded, returns why one failed. An error is the story of the run, whole or short.
+/// One run. If no call succeeded, returns why one failed. An error is the trace of the run, in full
+/// or shortened.
 fn run<G: GenServer>(
     seed: u64,
     server: G,
@@ -118,7 +125,7 @@ fn run<G: GenServer>(
         .map(|it| shown(it)))
 }
 
-/// What the clients of a run share.
+/// The state that the clients of a run share.
 struct Clients {
     port: Arc<Port>,
     calls: Arc<dyn Calls>,
@@ -128,7 +135,7 @@ struct Clients {
 }
 
 impl Clients {
-    /// One client: it makes the next of these calls, until none is left.
+    /// One client: makes the next of these calls until none is left.
     async fn make(&self, calls: &[Blob]) {
         loop {
             let at = self.history.borrow().len();
@@ -156,14 +163,15 @@ impl Clients {
         }
     }
 
-    /// Tries a request until the server answers. None: the outcome is unknown.
+    /// Retries a request until the actor replies. None if the outcome is unknown.
     async fn outcome(&self, request: Request) -> Option<Blob> {
         for tried in 0..TRIES_MAX {
             let asked = self
                 .calls
                 .ask(self.key.borrowed(), request.clone(), Some(PATIENCE));
             if let Ok(outcome) = asked.ok()?.outcome().await {
-                // The server does not remember a passing failure, so it may still carry out an earlier try.
+                // A transient failure does not enter the dedup window, so the actor may still
+                // execute an earlier try.
                 let is_passing = matches!(call::failure(&outcome), Some(CallFailure::Passing(_)));
                 return (tried == 0 || !is_passing).then_some(outcome);
             }
@@ -172,7 +180,7 @@ impl Clients {
     }
 }
 
-/// Compares the answers with those of one server that is never disturbed.
+/// Checks the history for linearizability, against one actor without faults.
 fn check<G: GenServer>(
     hosting: &Arc<Hosting<G>>,
     key: &Key,
@@ -207,7 +215,7 @@ fn check<G: GenServer>(
     })
 }
 
-/// Runs a handler to its end.
+/// Runs a handler to completion.
 fn finish<G: GenServer>(
     server: &mut AwakeServer<G>,
     instance: &Instance,
@@ -224,7 +232,8 @@ fn finish<G: GenServer>(
     panic!("the handler waits for something; 'simulate' is for handlers that do not");
 }
 
-/// What two outcomes of one call have in common: the report of a crash also says where it was.
+/// Normalizes an outcome for comparison. A crash is reduced to its reason, because its report also
+/// names the node.
 fn essence(outcome: &Blob) -> Blob {
     match call::failure(outcome) {
         Some(CallFailure::Crashed(crash)) => Blob::from(crash.reason.as_bytes()),

@@ -1,4 +1,4 @@
-//! A test of a whole program in the simulated world: what the user writes against.
+//! The public API for deterministic simulation testing of a whole application.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -23,8 +23,9 @@ use crate::protocol::defect::Planted;
 
 use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World, needs_runtime};
 
-/// Runs a test of your servers in a simulated cluster, once for each seed. The servers call each other, cast and set timers, while nodes
-/// are lost and cut off, servers are killed in the middle of their handlers, and answers and casts get lost.
+/// Deterministic simulation testing: runs a test of your actors in a simulated cluster, once for
+/// each seed. The actors call each other, cast and set timers, while nodes fail and are
+/// partitioned, actors are killed in the middle of their handlers, and replies and casts are lost.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -38,7 +39,9 @@ use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World, needs_
 /// #     type State = u64;
 /// #     type Call = Add;
 /// #     async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
-/// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut u64) -> Result<Answer, BoxError> {
+/// #     async fn handle_call(
+/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut u64,
+/// #     ) -> Result<Answer, BoxError> {
 /// #         *total += n;
 /// #         to.reply(total)
 /// #     }
@@ -64,7 +67,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// A simulation without server types.
+    /// A simulation without actor types.
     pub fn new() -> Self {
         Self {
             types: Types::default(),
@@ -72,7 +75,8 @@ impl Simulation {
         }
     }
 
-    /// Lets all nodes host a server type. Each node gets a value of its own from `server`, and a new one when it starts again.
+    /// Lets all nodes host an actor type. Each node gets its own value from `server`, and a new one
+    /// when it restarts.
     ///
     /// # Panics
     /// A type of this [name](GenServer::NAME) is registered already.
@@ -87,19 +91,23 @@ impl Simulation {
         self
     }
 
-    /// After how many steps a run fails, instead of a million. A call, or the round of a timer, takes about ten.
+    /// Sets the number of steps after which a run fails. The default is a million. A call, or the
+    /// firing of a timer, takes about ten.
     pub fn steps_max(self, steps_max: u64) -> Self {
         Self { steps_max, ..self }
     }
 
-    /// Runs `test` once for each seed, each time in a new cluster. All of it runs on this thread, and needs no runtime.
+    /// Runs `test` once for each seed, each time in a new cluster. Everything runs on this thread,
+    /// and needs no runtime.
     ///
     /// # Panics
-    /// At the first seed with which the test panics, returns an error or does not end, or a handler waits for tokio or I/O. The message has
-    /// the seed and a short story. If `seeds` is a single seed, the story has up to 10,000 lines.
+    /// At the first seed with which the test panics, returns an error or does not terminate, or a
+    /// handler waits for tokio or I/O. The message has the seed and a short trace. If `seeds` is a
+    /// single seed, the trace has up to 10,000 lines.
     ///
-    /// The faults avoid losing two nodes with one call, since the cluster would blame the call. If that happens all the same, the run ends
-    /// there, and prints its seed. It is a failure if no run reaches the end of the test.
+    /// The fault injector avoids losing two nodes with one call, since the cluster would quarantine
+    /// that call as a poison message. If that happens anyway, the run ends there and prints its
+    /// seed. It is a failure if no run reaches the end of the test.
     #[track_caller]
     pub fn run(&self, seeds: Range<u64>, mut test: impl AsyncFnMut(Sim) -> Result<(), BoxError>) {
         assert!(
@@ -139,7 +147,7 @@ impl Default for Simulation {
     }
 }
 
-/// One run of a [`Simulation`], as its test sees it. A clone belongs to the same run.
+/// A test's handle to one run of a [`Simulation`]. A clone belongs to the same run.
 #[derive(Clone)]
 pub struct Sim {
     port: Arc<Port>,
@@ -148,7 +156,8 @@ pub struct Sim {
 }
 
 impl Sim {
-    /// A server, as [`Node::server`](crate::Node::server) gives it. Each try goes through a node that the seed chooses.
+    /// A handle to an actor, as from [`Node::server`](crate::Node::server). Each try goes through a
+    /// node that the seed chooses.
     ///
     /// Any call can end with an unknown outcome, until the run has [settled](Self::settle). A minute of [`retry_for`](Server::retry_for)
     /// outlasts the faults.
@@ -156,7 +165,8 @@ impl Sim {
         Server::new(&self.calls, key)
     }
 
-    /// Runs a task beside the test, as another client. Its error or panic fails the run. It is dropped when the test ends.
+    /// Runs a task concurrently with the test, as another client. Its error or panic fails the run.
+    /// It is dropped when the test ends.
     pub fn spawn<T: 'static>(
         &self,
         task: impl Future<Output = Result<T, BoxError>> + 'static,
@@ -170,7 +180,7 @@ impl Sim {
         SimTask(result)
     }
 
-    /// Lets virtual time pass. Only what happens meanwhile takes real time, such as the rounds of timers.
+    /// Lets virtual time pass. Only the events meanwhile, such as firing timers, take real time.
     pub async fn sleep(&self, time: Duration) {
         self.calls.sleep(time).await;
     }
@@ -180,7 +190,7 @@ impl Sim {
         clock::from_ms(self.port.now_ms())
     }
 
-    /// A number that the seed chooses.
+    /// A random number, determined by the seed.
     ///
     /// # Panics
     /// The range is empty.
@@ -190,26 +200,29 @@ impl Sim {
         self.port.roll(range)
     }
 
-    /// Ends the faults. Then waits until all nodes are back, no call or cast is under way, and no timer is due; but for a virtual minute
-    /// at most. For timers that are due later, [sleep](Self::sleep) first.
+    /// Stops injecting faults. Then waits until the cluster is quiescent: all nodes are back, no
+    /// call or cast is in flight, and no timer is due. Waits for a virtual minute at most. For
+    /// timers that are due later, [sleep](Self::sleep) first.
     pub async fn settle(&self) {
         let (done, settled) = oneshot::channel();
         self.port.order(Order::Settle(done));
         let _ = settled.await;
     }
 
-    /// Lets faults happen again after [`settle`](Self::settle). So a test can set its scene undisturbed.
+    /// Injects faults again after [`settle`](Self::settle). So a test can do its setup without
+    /// faults.
     pub fn resume_faults(&self) {
         self.port.order(Order::ResumeFaults);
     }
 
-    /// Adds a line to the story that a failure prints.
+    /// Adds a line to the trace that a failure prints.
     pub fn note(&self, line: impl fmt::Display) {
         self.port.order(Order::Note(line.to_string()));
     }
 }
 
-/// A task of [`Sim::spawn`]. Await it for its value: an error has failed the run before. If you drop this, the task goes on.
+/// A task of [`Sim::spawn`]. Await it for its value; an error would already have failed the run. If
+/// you drop this, the task keeps running.
 #[derive(Debug)]
 pub struct SimTask<T>(oneshot::Receiver<T>);
 
@@ -237,7 +250,7 @@ impl fmt::Debug for Sim {
     }
 }
 
-/// Turns the panic or the error of the user's code into the reason why its run has failed.
+/// Turns a panic or an error of the user's code into the reason for the run's failure.
 fn job<'a>(code: impl Future<Output = Result<(), BoxError>> + 'a) -> Job<'a> {
     Box::pin(async {
         Err(match contained(None, pin!(code)).await {

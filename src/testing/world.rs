@@ -1,13 +1,14 @@
-//! A cluster of the shipped protocol around the user's servers, on one thread and in virtual time. One number, the seed, decides all
-//! that happens.
+//! The deterministic simulator: a cluster that runs the shipped protocol and the user's actors, on
+//! one thread and in virtual time. One number, the seed, determines the whole run.
 //!
 //! ```text
-//!   the test ─┐                   ┌─ nodes:   parts, frames, views
-//!             ├─ port ─▶ driver ──┼─ servers: queues, running handlers
-//!   handlers ─┘                   └─ clients, faults, story
+//!   the test ─┐                   ┌─ nodes:   shards, frames, views
+//!             ├─ port ─▶ driver ──┼─ servers: the actors' queues and running handlers
+//!   handlers ─┘                   └─ clients, faults, story (the trace)
 //! ```
-//! This file has the loop. It polls the test and the handlers until all of them wait, and then moves the clock to the next event. While
-//! nothing is under way, the parts get no ticks, and the clock leaps to the next timer or to the end of a sleep.
+//! This file has the event loop. It polls the test and the handlers until all of them wait, and
+//! then advances the clock to the next event. While the cluster is idle, the shards get no ticks,
+//! and the clock jumps to the next timer or to the end of a sleep.
 
 mod agenda;
 mod clients;
@@ -43,36 +44,37 @@ pub(super) use port::{Order, Port};
 pub(super) use servers::{Types, needs_runtime, this_node};
 pub(super) use story::{shown, value};
 
-/// How many steps a run may take, unless the test says otherwise.
+/// The default limit on the steps of a run.
 pub(super) const STEPS_MAX: u64 = 1_000_000;
 
-/// How often a handler or a test may yield. One that waits for something else would wait for ever.
+/// How often a handler or a test may yield. Code that waits for anything outside the simulation
+/// would wait forever.
 pub(super) const YIELDS_MAX: usize = 1_000;
 
-/// How often tasks wake each other before the clock goes on all the same.
+/// How often tasks may wake each other before the clock advances anyway.
 const ROUNDS_MAX: usize = 16;
 
-/// The longest wait for the world to settle. Some programs never do.
+/// The timeout for the cluster to become quiescent. Some applications never do.
 const SETTLE_MS: u64 = 60_000;
 
-/// What is a thousand years away never happens.
+/// The end of virtual time, a thousand years away. Later events never happen.
 const NEVER_MS: u64 = BEGIN_MS + 1_000 * 365 * 86_400_000;
 
-/// What to do about code that needs a runtime.
+/// The advice for code that needs a runtime.
 pub(super) const NO_RUNTIME: &str = "A simulation has no tokio runtime and no I/O. Wait with 'cx.timer' or 'sim.sleep', \
     put a fake in place of the I/O, or test with 'testing::Cluster'.";
 
-/// The test, or a task of it. An error says why the run has failed.
+/// The test, or one of its tasks. An error says why the run failed.
 pub(super) type Job<'a> = LocalBoxFuture<'a, Result<(), String>>;
 
 /// One run.
 pub(super) struct World {
     port: Arc<Port>,
     driver: Driver,
-    /// The tasks that the test has spawned since it was polled.
+    /// The tasks that the test has spawned since it was last polled.
     spawned: Rc<RefCell<Vec<Job<'static>>>>,
     sleepers: Agenda<oneshot::Sender<()>>,
-    /// Those who wait for the world to settle, by their deadlines.
+    /// The callers that wait for quiescence, by deadline.
     settlers: Agenda<oneshot::Sender<()>>,
     /// The earliest time of the next tick.
     tick_ms: u64,
@@ -80,7 +82,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// `is_single_server`: a server reaches no others, and its timers do not ring.
+    /// `is_single_server`: an actor cannot call others, and its timers do not fire.
     pub(super) fn new(seed: u64, types: Types, is_single_server: bool, planted: Planted) -> Self {
         let port = Port::new(seed);
         Self {
@@ -98,29 +100,30 @@ impl World {
         Arc::clone(&self.port)
     }
 
-    /// The way of the test to the servers.
+    /// The interface through which the test calls actors.
     pub(super) fn calls(&self) -> Arc<dyn Calls> {
         Arc::new(Way::new(&self.port, None))
     }
 
-    /// Where the test leaves its new tasks.
+    /// The queue for the test's new tasks.
     pub(super) fn spawned(&self) -> Weak<RefCell<Vec<Job<'static>>>> {
         Rc::downgrade(&self.spawned)
     }
 
-    /// Runs until the test ends. An error says why the run has failed.
+    /// Runs until the test ends. An error says why the run failed.
     pub(super) fn run(&mut self, test: Job<'_>, steps_max: u64) -> Result<(), String> {
         let result = caught(|| self.take_steps(test, steps_max));
         self.port.close();
         result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
     }
 
-    /// Whether the run has ended before its test, through no fault of the program.
+    /// Whether the run ended before its test because of a quarantined request, which is not the
+    /// application's fault.
     pub(super) fn was_cut_short(&self) -> bool {
         matches!(self.driver.stop, Some(Stop::Condemned))
     }
 
-    /// The message for a run that failed: its seed, the reason, and the whole story or a short one.
+    /// The message for a failed run: its seed, the reason, and the full or the short trace.
     pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
         self.driver.story.report(reason, is_whole)
     }
@@ -169,7 +172,7 @@ impl World {
         ))
     }
 
-    /// The result of a run that cannot go on.
+    /// The result of a run that cannot continue.
     fn verdict(&self) -> Option<Result<(), String>> {
         let name = |key| self.driver.story.name(key);
         Some(Err(match self.driver.stop.as_ref()? {
@@ -188,7 +191,7 @@ impl World {
         }))
     }
 
-    /// Polls the handlers until they have ended, or wait for the world.
+    /// Polls the handlers until they have finished or wait for the simulation.
     fn poll_handlers(&mut self) {
         if !self.driver.servers.handlers.has_woken() {
             return;
@@ -250,7 +253,8 @@ impl World {
         }
     }
 
-    /// Moves the clock to the next event, and lets it happen. Returns false if there is none. `is_busy`: the test has more to do.
+    /// Advances the clock to the next event, and processes it. Returns false if there is none.
+    /// `is_busy`: the test has more to do.
     fn advance(&mut self, is_busy: bool) -> bool {
         let is_settled = self.settlers.next_ms().is_some() && self.driver.is_settled();
         if let Some(settler) = self.settlers.take(if is_settled {

@@ -1,5 +1,5 @@
-//! Checks answers against the OpenAPI document. It knows the few words of JSON Schema that the document uses, and is stricter in one
-//! point: an object must have no field that is not described.
+//! Validates responses against the OpenAPI document. Supports the few JSON Schema keywords that the
+//! document uses, and is stricter in one point: an object must have no undocumented field.
 
 use std::sync::LazyLock;
 

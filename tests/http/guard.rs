@@ -1,4 +1,4 @@
-//! Who gets in, and how many.
+//! Access control: the token, host and origin checks, and the rate limit.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Servers as JSON.
+//! The routes for actors: calls, problem details, idempotency keys, listings and event streams.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn total(total: i64) -> (u16, Value) {
     (200, json!({"total": total, "by_year": {}}))
 }
 
-/// Asks again while the cluster is busy with itself, as a client does.
+/// Retries while the cluster is unavailable or the outcome is unknown, as a client does.
 fn patiently(door: &Door, request: &Request) -> (u16, Value) {
     wait_for("an answer", || {
         Some(door.answer(request)).filter(|(status, _)| *status < 503)

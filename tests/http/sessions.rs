@@ -1,4 +1,4 @@
-//! The example `sessions`, used by its client in Python.
+//! The example `sessions`, used by its Python client.
 
 #[path = "../../examples/sessions/store.rs"]
 mod store;

@@ -1,4 +1,4 @@
-//! Health, metrics, alarms, and the cluster at one glance.
+//! Health checks, metrics, alarms, and the cluster overview.
 
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::sync::{Mutex, mpsc};
@@ -15,7 +15,7 @@ use super::{Account, Call, Door, Three, problem, solo, start_solo};
 use crate::support::http::Request;
 use crate::support::{PATIENCE, wait_until};
 
-/// The value of the line of `/metrics` that begins so.
+/// The value of the line of `/metrics` that starts with `name`.
 fn metric(door: &Door, name: &str) -> Option<f64> {
     let text = door.text("GET /metrics");
     let mut values = text

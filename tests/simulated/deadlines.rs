@@ -1,4 +1,5 @@
-//! A call can overtake a timer that is due. A handler that asks keeps its deadline all the same.
+//! A call can overtake a timer that is due. A handler that checks `is_due` still keeps its
+//! deadline.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,17 +10,18 @@ use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
 use super::{HOUR, MINUTE, Res, fails_with};
 
-/// Only a fault lets the visit overtake the timer. Both tests take the same seeds, so the second shows that the first has such a run.
+/// Only a fault lets the visit overtake the timer. Both tests use the same seeds, so the second
+/// shows that the first has such a run.
 const SEEDS: Range<u64> = 0..100;
 
-/// Ends an hour after its last visit.
+/// Expires an hour after its last visit.
 struct Session {
     asks: bool,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// Answers with the number of this visit.
+    /// Replies with the number of this visit.
     Visit(ReplyTo<u64>),
     Close(ReplyTo<()>),
     End,

@@ -1,4 +1,4 @@
-//! Each wrong program here passes without faults, and fails within a few seeds with them.
+//! Each buggy application here passes without faults, and fails within a few seeds with them.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn a_handler_without_an_id_charges_twice() {
     );
 }
 
-/// No lost answer shows this: the handler must end between its call and its backup.
+/// A lost reply cannot expose this bug: the handler must be killed between its call and its backup.
 #[test]
 fn a_handler_that_makes_a_new_id_in_each_run_charges_twice() {
     is_found(By::Retries, &["too much", ") again"]);
@@ -88,7 +88,8 @@ fn calls_with_ids_and_timers_that_pass_errors_on_are_right() {
     }
 }
 
-/// Their timers call each other in circles, while one node after the other is lost. A run with a condemned request would end early.
+/// The accounts' timers call each other in cycles, while one node after another is lost. A run with
+/// a quarantined request would end early.
 #[test]
 fn accounts_that_pay_each_other_as_the_guide_says_lose_no_money() {
     use payments::{Account, Call};
@@ -126,7 +127,7 @@ fn accounts_that_pay_each_other_as_the_guide_says_lose_no_money() {
     assert_eq!(ended, seeds().end);
 }
 
-/// The cluster would take such a call for the cause of both losses, and the run would end early.
+/// The cluster would quarantine such a call as a poison message, and the run would end early.
 #[test]
 fn a_slow_call_is_never_with_two_lost_nodes() {
     let mut ended = 0;

@@ -1,4 +1,4 @@
-//! A seed repeats its run, each run ends, and a failure says what to do.
+//! A seed reproduces its run, each run terminates, and a failure says what to do.
 
 use std::future::pending;
 use std::process::Command;
@@ -43,7 +43,7 @@ fn a_seed_repeats_its_story_and_a_few_seeds_have_all_faults() {
     }
 }
 
-/// Prints how some runs with so many halls end.
+/// Prints a fingerprint of several runs with that many halls.
 fn print_ends(halls: u64) {
     theatre().run(0..4, async |sim| {
         sim.settle().await;
@@ -67,7 +67,7 @@ fn print_ends(halls: u64) {
     });
 }
 
-/// A real node gives the tables of its process a random order.
+/// Starting a real node randomizes the order of the hash tables in its process.
 #[tokio::test]
 async fn a_seed_repeats_its_run_in_another_process() -> Res {
     let ends = |scene| {

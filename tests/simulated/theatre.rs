@@ -1,4 +1,4 @@
-//! A hall that charges a purse, in right ways and in wrong ones.
+//! Test actors: a hall that charges a purse, in correct and in buggy ways.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +20,7 @@ pub(super) fn purse(sim: &Sim) -> Server<Purse> {
     sim.server("ann").retry_for(MINUTE)
 }
 
-/// Its state is what it has paid.
+/// Its state is the total that it has paid.
 pub(super) struct Purse;
 
 #[derive(Serialize, Deserialize)]
@@ -54,7 +54,7 @@ impl GenServer for Purse {
     }
 }
 
-/// Its state counts the paid tickets, or the rounds.
+/// Its state counts the paid tickets, or the firings of its timer.
 pub(super) struct Hall;
 
 /// How the hall gets its money.
@@ -62,7 +62,7 @@ pub(super) struct Hall;
 pub(super) enum By {
     CallWithId,
     CallWithoutId,
-    /// Its tries share an id, but a handler that runs again makes a new one.
+    /// The retries share an id, but a handler that runs again creates a new one.
     Retries,
     Cast,
     Timer,
@@ -79,7 +79,7 @@ pub(super) enum Call {
     Ask(String, ReplyTo<u64>),
     Every(Duration, ReplyTo<()>),
     Round,
-    /// Makes many calls, whatever becomes of them.
+    /// Makes many calls, and ignores their results.
     Linger(ReplyTo<()>),
     Now(ReplyTo<SystemTime>),
     Yield(ReplyTo<()>),

@@ -1,4 +1,4 @@
-//! The allocator of the program, and the option that it needs.
+//! The binary's memory allocator (mimalloc), and the re-exec that configures it.
 
 use std::env;
 use std::os::unix::process::CommandExt;
@@ -8,16 +8,18 @@ use nix::sys::signal::Signal;
 
 use crate::{itself, job};
 
-/// The program allocates many small states and messages, which most allocators are slow at.
+/// The binary allocates many small states and messages, which most allocators are slow at.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What another thread gives back of a page that was full once goes to whoever needs it, and does not wait for the thread that had
-/// the page, which may never ask again. Otherwise a node keeps half of the memory of players that went to rest: `benches/memory.rs`.
+/// Makes memory that another thread frees in a once-full page reusable by any thread. By default it
+/// waits for the thread that owned the page, which may never allocate again. Without this option a
+/// node retains half of the memory of passivated players: see `benches/memory.rs`.
 const RECLAIM: (&str, &str) = ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
 
-/// Has the allocator work with [`RECLAIM`]. The allocator reads its options from the environment before `main` begins, so this process
-/// begins once more, as the same process and with the same arguments. If that fails, the node only takes more memory.
+/// Applies [`RECLAIM`]. The allocator reads its options from the environment before `main` runs, so
+/// the process re-executes itself with the same pid and arguments. If that fails, the node only
+/// uses more memory.
 pub(crate) fn reclaim() {
     let (name, value) = RECLAIM;
     if env::var_os(name).is_some() {
@@ -29,7 +31,7 @@ pub(crate) fn reclaim() {
     if let Some(own_name) = words.next() {
         again.arg0(own_name);
     }
-    // This returns only if it fails, and then a write to a closed pipe would end the process.
+    // `exec` returns only on failure, and then a write to a closed pipe would kill the process.
     let _ = again.args(words).exec();
     job::block(Signal::SIGPIPE);
 }

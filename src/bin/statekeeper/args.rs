@@ -1,4 +1,5 @@
-//! The options: from the command line, or from the environment.
+//! Command-line flags and environment variables, and the node configuration built from them. Doc
+//! comments on the clap types are the text of `--help`.
 
 use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
@@ -19,7 +20,7 @@ use crate::usage::{USAGES, notes, short_program, usage};
 use crate::values::{Delay, address, bytes, milliseconds, number};
 use crate::web::options::Options;
 
-/// The one argument of a guardian, which nodes start by themselves.
+/// The only argument of a guardian process. Nodes spawn their guardians themselves.
 pub(crate) const GUARDIAN: &str = "--guardian";
 
 /// Starts a node with its shell: stateful actors whose state survives their node.
@@ -44,22 +45,24 @@ pub(crate) struct Args {
     )]
     pub(crate) name: Option<String>,
 
-    /// Attach a shell to a node that runs already, instead of starting one: to a node of yours on this machine, or through that one to
-    /// any other of its cluster. 'quit' detaches, and the node goes on
+    /// Attach a shell to a running node instead of starting one: to a node of yours on this
+    /// machine, or through that node to any other of its cluster. 'quit' detaches, and the node
+    /// keeps running
     #[arg(long, value_name = "NODE_NAME", conflicts_with = "cluster")]
     pub(crate) remsh: Option<String>,
 
-    /// With --remsh: carry out one command there, print its answer, and end; with 0 if it succeeded
+    /// With --remsh: run one command on that node, print its result, and exit; the exit code is 0
+    /// if it succeeded
     #[arg(long, value_name = "COMMAND")]
     pub(crate) eval: Option<String>,
 
-    /// Write an export of the stores of stopped nodes to standard output, instead of starting a node. Each DIR is a data directory, a
-    /// NAME.disk in it, or one directory of records. No file is changed
+    /// Export the stores of stopped nodes to standard output, instead of starting a node. Each DIR
+    /// is a data directory, a NAME.disk in it, or one directory of records. No file is changed
     #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["name", "cluster", "remsh", "eval"])]
     pub(crate) export_stores: Vec<PathBuf>,
 
-    /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's shell; leaving
-    /// the shell ends them all
+    /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's
+    /// shell; leaving the shell stops them all
     #[arg(long, value_name = "N", value_parser = |text: &str| number::<u8>(text, 2..=9))]
     pub(crate) cluster: Option<u8>,
 
@@ -74,8 +77,9 @@ pub(crate) struct Args {
     )]
     pub(crate) listen: Option<SocketAddr>,
 
-    /// Form a cluster with these nodes; may be repeated, or hold a list with commas. Give all nodes the same list. Without a
-    /// port: by name on this machine, and port 21500 on others
+    /// Form a cluster with these nodes; may be repeated, or be a comma-separated list. Give all
+    /// nodes the same list. Without a port, a node is found by name on this machine, and at port
+    /// 21500 on others
     #[arg(
         long,
         value_name = "NAME[@HOST[:PORT]]",
@@ -86,14 +90,15 @@ pub(crate) struct Args {
     )]
     pub(crate) connect: Vec<String>,
 
-    /// Begin a cluster when N nodes are there, this one included, whatever their names are: for replicas behind one name, which come and
-    /// go. Give all of them the number of all replicas [default: all nodes of --connect begin it]
+    /// Bootstrap a cluster once N nodes are present, this one included, whatever their names: for
+    /// replicas behind one name, which come and go. Give each replica the total number of replicas
+    /// [default: all nodes of --connect bootstrap it]
     #[arg(long, value_name = "N", env = "STATEKEEPER_BEGIN_WITH", hide_env_values = true, conflicts_with = "cluster", requires = "connect",
           value_parser = |text: &str| number::<usize>(text, 2..=1000))]
     pub(crate) begin_with: Option<usize>,
 
-    /// Where the other nodes reach this one, if not where it listens: behind published ports, for example [default: at its host name, or
-    /// where they have seen it]
+    /// The address at which other nodes reach this one, if it differs from the listen address, as
+    /// behind published ports [default: its host name, or the address at which they have seen it]
     #[arg(
         long,
         value_name = "HOST[:PORT]",
@@ -103,8 +108,8 @@ pub(crate) struct Args {
     )]
     pub(crate) advertise: Option<String>,
 
-    /// The zone of this machine, such as a data centre. Each player has a backup on another machine, and in another zone, as long as there is
-    /// one
+    /// The zone of this machine, such as a data centre. Each player has a backup on another
+    /// machine, and in another zone, if one exists
     #[arg(
         long,
         value_name = "NAME",
@@ -114,8 +119,8 @@ pub(crate) struct Args {
     )]
     pub(crate) zone: Option<String>,
 
-    /// Where this user's nodes on this machine find each other, and each its cluster after a restart [default:
-    /// ~/.local/state/statekeeper]
+    /// The data directory, through which this user's nodes on this machine find each other, and
+    /// each finds its cluster after a restart [default: ~/.local/state/statekeeper]
     #[arg(
         long,
         value_name = "DIR",
@@ -125,8 +130,8 @@ pub(crate) struct Args {
     )]
     pub(crate) data: Option<PathBuf>,
 
-    /// The secret that all nodes share; its file must be readable by you alone, or be a secret of a container [default: ~/.statekeeper.cookie,
-    /// made at the first start]
+    /// The file with the secret that all nodes share; it must be readable only by you, or be a
+    /// container secret [default: ~/.statekeeper.cookie, created at the first start]
     #[arg(
         long,
         value_name = "FILE",
@@ -135,7 +140,7 @@ pub(crate) struct Args {
     )]
     pub(crate) cookie_file: Option<PathBuf>,
 
-    /// How many backups each player has, each on another node: 1 to 7; counts when all nodes
+    /// How many backups each player has, each on another node: 1 to 7; takes effect once all nodes
     /// were started with it
     #[arg(
         long,
@@ -146,8 +151,9 @@ pub(crate) struct Args {
     )]
     pub(crate) backups: usize,
 
-    /// When more nodes vanished at once than the backups survive: go on with what is left (with disks, the players of the missing nodes
-    /// wait for them), or refuse all requests until 'accept_loss'; counts when all nodes were started with it
+    /// What to do when more nodes fail at once than the backups cover: continue with the remaining
+    /// data (with disks, the players of the missing nodes wait for them), or refuse all requests
+    /// until 'accept_loss'; takes effect once all nodes were started with it
     #[arg(
         long,
         value_name = "POLICY",
@@ -157,52 +163,58 @@ pub(crate) struct Args {
     )]
     pub(crate) on_possible_loss: LossPolicy,
 
-    /// Give up the disks of missing nodes after so many milliseconds, so that the players that only they had begin anew; for caches and
-    /// sessions [default: wait for the nodes, or for 'forget']
+    /// Give up on the disks of missing nodes after this many milliseconds, so that players stored
+    /// only there start afresh; for caches and sessions [default: wait for the nodes, or for
+    /// 'forget']
     #[arg(long, value_name = "MS", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
         value_parser = |text: &str| number::<u64>(text, 0..=u64::MAX))]
     pub(crate) give_up_after: Option<u64>,
 
-    /// No shell: run until SIGTERM or SIGINT, then leave gracefully. So does a node whose standard input is closed or
-    /// /dev/null, or that is started in the background of a terminal; --remsh attaches a shell
+    /// No shell: run until SIGTERM or SIGINT, then shut down gracefully. Implied if standard input
+    /// is closed or /dev/null, or if the node is started in the background of a terminal; --remsh
+    /// attaches a shell
     #[arg(long, env = "STATEKEEPER_NO_SHELL", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_shell: bool,
 
-    /// No guardian process beside the node: should the node crash, the others wait until its lease has run out
+    /// No guardian process beside the node: if the node crashes, the others wait until its lease
+    /// has expired
     #[arg(long, env = "STATEKEEPER_NO_GUARDIAN", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_guardian: bool,
 
-    /// No copy on disk: when all nodes have stopped, all players are gone. Without this, each node writes what it holds into its data
-    /// folder, at most a second late
+    /// No persistence: when all nodes have stopped, all players are gone. Without this flag, each
+    /// node writes its records to its data directory, at most a second late
     #[arg(long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_disk: bool,
 
-    /// With --cluster: keep the players on disk for the next time, and go on with those of the last time. Without this, such a cluster
-    /// begins empty, and has no disks
+    /// With --cluster: persist the players for the next run, and restore those of the last run.
+    /// Without this flag, such a cluster starts empty and has no disks
     #[arg(long, conflicts_with = "remsh")]
     pub(crate) keep: bool,
 
-    /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit the node goes on without its disk, and says so
-    /// [default: 32 GiB]
+    /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit
+    /// the node continues without its disk, and reports that [default: 32 GiB]
     #[arg(long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
         value_parser = |text: &str| bytes::<u64>(text, 1))]
     pub(crate) disk_max: Option<u64>,
 
-    /// Answer rewards and deletions only when they are on disk, so that no power cut takes them back; each waits for a sync of all disks
+    /// Make rewards and deletions durable: reply only when they are on disk, so that no power loss
+    /// undoes them; each waits for an fsync on all disks
     #[arg(long, env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 
-    /// No file for the player and the request of a crash; without it, 'replay' cannot make the crash happen again
+    /// Do not save the player and the request of a crash to a file; 'replay' needs that file to
+    /// reproduce the crash
     #[arg(long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
 
-    /// Where standard input is no terminal: carry its lines out side by side, up to 64 at once. The lines of an
-    /// answer, errors included, begin with the number of the line that it answers and '-', the last one with the number
-    /// and ':'. A command that fails does not change the exit code
+    /// If standard input is not a terminal, run its lines concurrently, up to 64 at once. Each line
+    /// of a result or an error starts with the number of its input line and '-', the last one with
+    /// the number and ':'. A failed command does not change the exit code
     #[arg(long, env = "STATEKEEPER_CONCURRENT", hide_env_values = true, conflicts_with = "no_shell", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) concurrent: bool,
 
-    /// What the log, on stderr, tells [default: warn, or RUST_LOG; a service also says what happens to its cluster]
+    /// The level of the log on stderr [default: warn, or RUST_LOG; a service also logs cluster
+    /// events]
     #[arg(
         long,
         value_name = "LEVEL",
@@ -211,7 +223,7 @@ pub(crate) struct Args {
     )]
     pub(crate) log: Option<Level>,
 
-    /// How the log is written: as text, or as one object of JSON in each line
+    /// The format of the log: text, or one JSON object per line
     #[arg(
         long,
         value_name = "FORMAT",
@@ -221,34 +233,37 @@ pub(crate) struct Args {
     )]
     pub(crate) log_format: LogFormat,
 
-    /// How often every member is asked for a sign of life, in milliseconds
+    /// How often every member is pinged, in milliseconds
     #[arg(long, value_name = "MS", env = "STATEKEEPER_HEARTBEAT", hide_env_values = true, default_value_t = Timings::default().heartbeat.0,
           value_parser = |text: &str| milliseconds(text, 1))]
     pub(crate) heartbeat: u64,
 
-    /// How long a sign of life counts, in milliseconds: without a majority's, a node stops answering. Another lease or promise
-    /// counts when all nodes were started with it
+    /// How long the reply to a ping is valid, in milliseconds: without valid replies from a
+    /// majority, a node stops serving. A new lease or promise takes effect once all nodes were
+    /// started with it
     #[arg(long, value_name = "MS", env = "STATEKEEPER_LEASE", hide_env_values = true, default_value_t = Timings::default().lease.0,
           value_parser = |text: &str| milliseconds(text, 1))]
     pub(crate) lease: u64,
 
-    /// How long a node promises not to vote another one out, in milliseconds; longer than the lease, for clocks
-    /// that drift [default: lease and a quarter]
+    /// How long a node promises not to evict another one, in milliseconds; longer than the lease,
+    /// to allow for clock drift [default: lease and a quarter]
     #[arg(long, value_name = "MS", env = "STATEKEEPER_PROMISE", hide_env_values = true, value_parser = |text: &str| milliseconds(text, 1))]
     pub(crate) promise: Option<u64>,
 
-    /// How long a member may be silent until it counts as lost, in milliseconds
+    /// The failure detector's timeout: how long a member may be silent before it counts as lost, in
+    /// milliseconds
     #[arg(long, value_name = "MS", env = "STATEKEEPER_SUSPICION", hide_env_values = true, default_value_t = Timings::default().suspicion.0,
           value_parser = |text: &str| milliseconds(text, 1))]
     pub(crate) suspicion: u64,
 
-    /// How long a request waits, in milliseconds, for example for a failover, until its outcome is unknown
+    /// How long a request waits, for example for a failover, before it times out with an unknown
+    /// outcome, in milliseconds
     #[arg(long, value_name = "MS", env = "STATEKEEPER_CALL_TIMEOUT", hide_env_values = true, default_value_t = 10_000,
           value_parser = |text: &str| milliseconds(text, 1))]
     pub(crate) call_timeout: u64,
 
-    /// After how many milliseconds without a request a player goes to rest: it lives on as records on its keepers' nodes,
-    /// until somebody asks it again; 0: never
+    /// After how many milliseconds without a request a player is passivated: it remains as records
+    /// on its keepers' nodes until the next request activates it; 0: never
     #[arg(
         long,
         value_name = "MS",
@@ -259,17 +274,19 @@ pub(crate) struct Args {
     )]
     pub(crate) idle: u64,
 
-    /// Players share a few actors instead of having one each: a fraction of the memory; but one that computes long may hold
-    /// up others. Each node may do as it likes
+    /// Players share a few ractor actors instead of having one each. This needs a fraction of the
+    /// memory, but a player that computes for long may delay others. Nodes may differ in this flag
     #[arg(long, env = "STATEKEEPER_SHARE_ACTORS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) share_actors: bool,
 
-    /// Host no players: pass all requests on to the nodes that do. This node keeps backups, and votes, like any other
+    /// Host no players: forward all requests to the nodes that do. This node keeps backups and
+    /// votes like any other
     #[arg(long, env = "STATEKEEPER_NO_PLAYERS", hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_players: bool,
 
-    /// How many threads the node works with [default: as many as the machine, or its container, has processors]. For several nodes on one
-    /// machine that are asked alike, its share; but with one, a player that computes long holds up all that the node does
+    /// The number of worker threads [default: the number of processors of the machine or its
+    /// container]. If several equally loaded nodes share a machine, give each its share; but with
+    /// one thread, a player that computes for long blocks the whole node
     #[arg(long, value_name = "N", env = "STATEKEEPER_THREADS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1024))]
     pub(crate) threads: Option<usize>,
@@ -281,13 +298,15 @@ pub(crate) struct Args {
           value_parser = |text: &str| bytes::<u64>(text, 64))]
     pub(crate) memory_max: Option<u64>,
 
-    /// Refuse writes that create or grow a state as soon as the other nodes would have no memory for the share of a lost one; without
-    /// this, that only raises an alarm. Counts when any node was started with it
+    /// Refuse writes that create or grow a state as soon as the other nodes would lack the memory
+    /// to take over from a lost one; without this flag, that only raises an alarm. Takes effect if
+    /// any node was started with it
     #[arg(long, env = "STATEKEEPER_RESERVE_FOR_FAILOVER", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) reserve_for_failover: bool,
 
-    /// For how many seconds the membership must be stable before busy players move, to their callers or to nodes with less load; never:
-    /// they move only for the command 'rebalance', which counts when any node was started with it [default: 30]
+    /// For how many seconds the membership must be stable before busy players move, to their
+    /// callers or to nodes with less load; never: they move only on the command 'rebalance', and
+    /// this takes effect if any node was started with it [default: 30]
     #[arg(
         long,
         value_name = "SECONDS|never",
@@ -296,28 +315,31 @@ pub(crate) struct Args {
     )]
     pub(crate) rebalance_after: Option<Delay>,
 
-    /// The most players, at rest or awake, and backups that this node has together. Beyond that new players are refused, and those
-    /// that exist go on. In a container, the default takes at most half of its memory
+    /// The limit on this node's players, active or passivated, and backups together. Beyond it new
+    /// players are refused, and existing ones keep working. In a container, the default uses at
+    /// most half of its memory
     #[arg(long, value_name = "N", env = "STATEKEEPER_PLAYERS_MAX", hide_env_values = true,
           default_value_t = Config::new("").actors_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) players_max: usize,
 
-    /// The most players that are awake on this node. Beyond that some go to rest before their time. In a container, the default takes at
-    /// most a quarter of its memory
+    /// The limit on this node's active players. Beyond it some are passivated early. In a
+    /// container, the default uses at most a quarter of its memory
     #[arg(long, value_name = "N", env = "STATEKEEPER_AWAKE_MAX", hide_env_values = true,
           default_value_t = Config::new("").awake_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) awake_max: usize,
 
-    /// How many bytes of requests, replies and messages may wait on this node, at least 64 MiB; what would go beyond
-    /// is refused: 'overloaded, try again'. In a container, the default is at most an eighth of its memory
+    /// How many bytes of requests, replies and messages may be queued on this node, at least 64
+    /// MiB; the excess is refused with 'overloaded, try again'. In a container, the default is at
+    /// most an eighth of its memory
     #[arg(long, value_name = "BYTES", env = "STATEKEEPER_WAITING_BYTES", hide_env_values = true,
           default_value_t = Config::new("").waiting_bytes_max,
           value_parser = |text: &str| bytes::<usize>(text, WAITING_BYTES_MIN as u64 >> 20))]
     pub(crate) waiting_bytes: usize,
 
-    /// For the nodes of --cluster: end when standard input does, so that none outlives its parent
+    /// For the nodes of --cluster: exit when standard input closes, so that none outlives its
+    /// parent
     #[arg(long, hide = true)]
     pub(crate) tied: bool,
 
@@ -328,7 +350,7 @@ pub(crate) struct Args {
     pub(crate) erlang: erlang::Options,
 }
 
-/// What the program does without starting a node.
+/// Subcommands that start no node.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub(crate) enum Task {
     /// Explain the options, or a command of the shell
@@ -337,46 +359,46 @@ pub(crate) enum Task {
         #[arg(value_name = "COMMAND")]
         command: Option<String>,
     },
-    /// Tell in one line whether a node of yours on this machine serves; the exit code is 0 only if it does. Without a name, tell it
-    /// of all that run here
+    /// Report in one line whether a node of yours on this machine serves; the exit code is 0 only
+    /// if it does. Without a name, report on all nodes that run here
     Status {
         /// The node's name
         #[arg(value_name = "NODE_NAME")]
         node: Option<String>,
     },
-    /// Print what completes the arguments of this program in a shell: source it there
+    /// Print a completion script for a shell; source it there
     Completions {
         /// The shell
         #[arg(value_name = "SHELL")]
         shell: Shell,
     },
-    /// Make the crash of a player happen again
+    /// Reproduce the crash of a player
     Replay {
-        /// The file that the log named
+        /// The crash file, as named in the log
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
 }
 
-/// What follows a possible loss.
+/// The policy after a possible loss of data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum LossPolicy {
-    /// Go on with what is left
+    /// Continue with the remaining data
     Continue,
-    /// Answer nobody until an operator accepts it
+    /// Refuse all requests until an operator accepts the loss
     Refuse,
 }
 
-/// How much the log tells.
+/// The log level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Level {
     /// Nothing
     Off,
     /// Broken invariants
     Error,
-    /// Also what was refused or dropped, and what happens to the cluster
+    /// Also refused and dropped requests or messages, and cluster events
     Warn,
-    /// Also views and ownerships that change
+    /// Also changes of views and of ownership
     Info,
     /// Also what each player does
     Debug,
@@ -385,7 +407,7 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    /// Its name, as it is typed.
+    /// The level's name on the command line.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -398,7 +420,7 @@ impl Level {
     }
 }
 
-/// How the log is written.
+/// The log format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub(crate) enum LogFormat {
     #[default]
@@ -407,10 +429,10 @@ pub(crate) enum LogFormat {
 }
 
 impl Args {
-    /// Reads a command line, whose first word is the program's name.
+    /// Parses a command line whose first word is the binary's name.
     ///
     /// # Errors
-    /// The error of clap. A request for help is an error, too.
+    /// clap's error. A request for help is an error, too.
     pub(crate) fn read(line: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let line = line.into_iter().map(pasted::argument);
         let args = Self::from_arg_matches_mut(&mut definition().try_get_matches_from(line)?)?;
@@ -435,7 +457,7 @@ impl Args {
         Ok(args)
     }
 
-    /// Begins to build the node called `name`.
+    /// A builder for the node called `name`, with these options applied.
     pub(crate) fn builder(&self, name: &str) -> NodeBuilder {
         let mut builder = Node::builder(self.config(name))
             .begin_with(self.begin_with.unwrap_or_default())
@@ -494,12 +516,13 @@ impl Args {
         config
     }
 
-    /// Whether the node is one of `--cluster` without `--keep`: it looks for no earlier cluster, and nobody waits for it when it has left.
+    /// Whether the node belongs to `--cluster` without `--keep`. Such a node looks for no earlier
+    /// cluster, and no node waits for it after it has left.
     pub(crate) const fn begins_anew(&self) -> bool {
         (self.cluster.is_some() || self.tied) && !self.keep
     }
 
-    /// How long the node goes on answering when it is told to stop.
+    /// How long the node keeps serving after it is asked to shut down.
     pub(crate) fn drain(&self) -> Duration {
         self.http.drain(self.cluster.is_some())
     }
@@ -508,7 +531,7 @@ impl Args {
         !self.no_disk && !self.begins_anew()
     }
 
-    /// The command line of a node of `--cluster` that is to be like this one.
+    /// The command line for a child node of `--cluster` with the same settings as this one.
     pub(crate) fn for_child(&self, name: &str) -> Vec<OsString> {
         let timings = self.timings();
         let mut line: Vec<OsString> = [name, "--no-shell", "--tied"].map(OsString::from).to_vec();
@@ -562,7 +585,7 @@ impl Args {
             ("--no-crash-files", self.no_crash_files),
             ("--share-actors", self.share_actors),
             ("--reserve-for-failover", self.reserve_for_failover),
-            // The first node has the door, whatever the environment says.
+            // Only the first node serves the HTTP API, regardless of the environment.
             ("--no-http", true),
             ("--log-format=json", self.log_format == LogFormat::Json),
             ("--erlang", self.erlang.is_on),
@@ -576,7 +599,7 @@ impl Args {
         line
     }
 
-    /// This very program, as the guardian of its node.
+    /// The command that runs this same executable as the node's guardian.
     fn guardian(&self) -> Option<Vec<OsString>> {
         // A guardian of another release might not understand its node.
         (!self.no_guardian).then(|| vec![itself::running().into(), GUARDIAN.into()])
@@ -596,14 +619,14 @@ impl Args {
     }
 }
 
-/// The options, as clap knows them.
+/// The clap definition of the command line.
 pub(crate) fn definition() -> Command {
     Args::command()
         .bin_name(short_program())
         .override_usage(usage())
         .after_help(notes())
         .mut_subcommands(|task| {
-            // Otherwise it would also show the options that come from variables.
+            // The default usage would also list the options set by environment variables.
             let is_its = |usage: &&&str| usage.split(' ').next() == Some(task.get_name());
             match USAGES.iter().find(is_its) {
                 Some(usage) => task.override_usage(format!("{} {usage}", short_program())),
@@ -612,7 +635,7 @@ pub(crate) fn definition() -> Command {
         })
         .mut_args(|arg| {
             let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|v| v.is_empty());
-            // Whoever passes variables on, as compose files do, also passes on those that are not set.
+            // Compose files and the like forward unset variables as empty ones.
             match arg.get_env().is_some_and(is_empty) {
                 true => arg.env(None::<&'static str>),
                 false => arg,

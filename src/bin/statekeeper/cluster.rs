@@ -1,7 +1,8 @@
-//! `--cluster N`: several nodes on this machine, each in a process of its own. All of them end with this process.
+//! `--cluster N`: spawns and supervises a local cluster, one child process per further node. All
+//! children exit with this process.
 //!
-//! A child is tied to its standard input. The input closes when this process ends, in whatever way, and then the child leaves
-//! by itself. So no child is ever orphaned.
+//! A child is tied to its standard input. That pipe closes when this process exits for any reason,
+//! and the child then leaves on its own. So no child is ever orphaned.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -26,19 +27,19 @@ use crate::render;
 use crate::syntax::quoted;
 use crate::usage::program;
 
-/// How long a child may take until it listens.
+/// The timeout for a child to start listening.
 const LISTEN_MAX: Duration = Duration::from_secs(20);
-/// How long the joined nodes may take until they serve.
+/// The timeout for the joined nodes to start serving.
 const SERVE_MAX: Duration = Duration::from_secs(30);
-/// After this time it is worth asking for whom they wait.
+/// A start that takes longer is checked for nodes that the cluster is waiting for.
 const USUAL_START: Duration = Duration::from_secs(2);
-/// How long a tied child may take to leave.
+/// The timeout for a tied child to leave.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
-/// How long this process waits for a child's end: a little longer than [`LEAVE_MAX`].
+/// How long this process waits for a child to exit: a little longer than [`LEAVE_MAX`].
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_millis(3_500);
-/// How often a condition is polled.
+/// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// The line that tells a tied child that all members end with it.
+/// The line that notifies a tied child that all members shut down together.
 const TOGETHER: &[u8] = b"together\n";
 
 /// The name of the `number`th node.
@@ -51,11 +52,11 @@ pub(crate) fn listening(node: &Node) -> String {
     format!("{} listening on {}", node.name(), node.addr())
 }
 
-/// The processes of the other nodes. Dropping this kills them.
+/// The child processes. Dropping this kills them.
 #[derive(Debug)]
 pub(crate) struct Children(Arc<Switchboard>);
 
-/// Starts and kills these processes, also for the page and for a drill.
+/// Starts and kills the child processes, also on behalf of the dashboard and of a drill.
 #[derive(Debug)]
 pub(crate) struct Switchboard {
     node: Node,
@@ -63,7 +64,8 @@ pub(crate) struct Switchboard {
     log: Log,
     /// The latest process of app_node2, app_node3 and so on.
     list: Mutex<Vec<Tied>>,
-    /// Whether the children are being ended on purpose. If so, their lines are no longer logged, and none is started.
+    /// Whether the children are being stopped on purpose. If so, their output is no longer logged,
+    /// and no child is restarted.
     muted: Arc<AtomicBool>,
 }
 
@@ -74,18 +76,20 @@ struct Tied {
     name: NodeName,
     process: Process,
     stdin: Option<ChildStdin>,
-    /// Whether its end needs no advice: who has ordered it knows how to start it again.
+    /// Whether the child is being killed on purpose. If so, its exit logs no advice on how to
+    /// restart it.
     is_end_expected: Arc<AtomicBool>,
 }
 
-/// The whole name of a child that listens, or its last line if it has ended before.
+/// The full name of a child once it listens, or its last line of output if it exits first.
 type Started = oneshot::Receiver<Result<String, String>>;
 
-/// A child process, shared with the thread that waits for its end.
+/// A child process, shared with the thread that reaps it.
 #[derive(Clone, Debug)]
 struct Process(Arc<Mutex<Child>>);
 
-/// The switches of the other nodes, if this process is the first node of a `--cluster` that has begun to serve.
+/// The control of the child processes, if this process is the first node of a `--cluster` that has
+/// started serving.
 pub(crate) fn switchboard() -> Option<Arc<Switchboard>> {
     SWITCHBOARD.get().cloned()
 }
@@ -94,7 +98,7 @@ impl Children {
     /// Starts app_node2 to app_nodeN, joins them with `node`, and waits until that cluster serves.
     ///
     /// # Errors
-    /// If one of them cannot start or join. Then all of them are killed.
+    /// If a child cannot start or join. All children are then killed.
     pub(crate) async fn start(count: u8, node: &Node, args: &Args, log: &Log) -> Result<Self> {
         let children = Self(Arc::new(Switchboard {
             node: node.clone(),
@@ -151,7 +155,7 @@ impl Children {
         Ok(children)
     }
 
-    /// Whether all of `members` are processes that end with this one.
+    /// Whether all of `members` are this node or its running children.
     pub(crate) fn are_all_of(&self, members: &[NodeName], me: &NodeName) -> bool {
         let nodes = self.0.nodes();
         let is_running =
@@ -161,14 +165,14 @@ impl Children {
             .all(|member| member == me || is_running(member))
     }
 
-    /// No longer logs what the children say: they are about to end, and their complaints about that are no news.
+    /// Stops logging the children's output. They are about to exit, so their warnings are expected.
     pub(crate) fn mute(&self) {
         self.0.muted.store(true, Ordering::Relaxed);
     }
 
-    /// Ends all children, one after the other, so that each can hand over its data to those that are left. They end all at once
-    /// if no node is left that needs the data, or if the first ones have taken the time of the others. What still runs at the
-    /// `deadline` is killed.
+    /// Stops the children one at a time, so that each can hand its data over to the remaining
+    /// nodes. They stop all at once if no node remains that needs the data, or if the first ones
+    /// have used up the time. A child that still runs at the `deadline` is killed.
     pub(crate) async fn end(&self, together: bool, deadline: Instant) {
         self.mute();
         let now = Instant::now();
@@ -180,7 +184,7 @@ impl Children {
         let mut children = Vec::from_iter(self.0.list().iter_mut().map(untie));
         for (stdin, process) in children.iter_mut().rev() {
             if let Some(mut stdin) = stdin.take().filter(|_| together) {
-                // This fails only if the child has ended already.
+                // This fails only if the child has already exited.
                 let _ = stdin.write_all(TOGETHER);
             }
             process.ended(all_at_once).await;
@@ -243,14 +247,14 @@ impl Switches for Switchboard {
 }
 
 impl Switchboard {
-    /// Notes whether this child is about to be killed on purpose.
+    /// Records whether this child is about to be killed on purpose.
     pub(crate) fn expect_end(&self, node: &NodeName, is_expected: bool) {
         for child in self.list().iter().filter(|it| it.name == *node) {
             child.is_end_expected.store(is_expected, Ordering::Relaxed);
         }
     }
 
-    /// Starts a child that has ended, and waits until it is a member.
+    /// Restarts a child that has exited, and waits until it is a member.
     async fn start_again(&self, name: &NodeName) -> Result<()> {
         let started = {
             let mut list = self.list();
@@ -266,7 +270,7 @@ impl Switchboard {
         };
         listens(name, started).await?;
         let deadline = Instant::now() + SERVE_MAX;
-        // The members may still have to vote its last life out.
+        // The members may still have to evict its previous incarnation.
         while let Err(why) = self.node.connect(name.as_str()).await {
             if Instant::now() > deadline {
                 bail!("{name} runs, and has not joined: {why}");
@@ -306,7 +310,7 @@ impl Switchboard {
         let (process, (tell, started)) = (child.process.clone(), oneshot::channel());
         thread::spawn(move || {
             relay.run(stderr.expect("it is piped"), tell);
-            // Reaps the child at once: until then, the child's name still seems to be taken.
+            // Reap the child at once: until then, its name still appears to be in use.
             process.wait();
         });
         Ok((child, started))
@@ -317,7 +321,7 @@ impl Switchboard {
     }
 }
 
-/// Waits until a child listens, and returns its whole name.
+/// Waits until a child listens, and returns its full name.
 async fn listens(name: &NodeName, started: Started) -> Result<NodeName> {
     match timeout(LISTEN_MAX, started).await {
         Ok(Ok(Ok(whole))) => Ok(NodeName::new(whole)),
@@ -335,7 +339,7 @@ impl Process {
         matches!(self.child().try_wait(), Ok(None))
     }
 
-    /// Waits for the end of the process, until the `deadline`.
+    /// Waits until the process exits or the `deadline` passes.
     async fn ended(&self, deadline: Instant) {
         while self.is_running() && Instant::now() < deadline {
             sleep(LOOK_EVERY).await;
@@ -343,12 +347,12 @@ impl Process {
     }
 
     fn kill(&self) {
-        // This fails only if the child has ended already.
+        // This fails only if the child has already exited.
         let _ = self.child().kill();
         self.wait();
     }
 
-    /// Blocks until the process has ended. Only for a process that is about to end.
+    /// Blocks until the process has exited. Only for a process that is about to exit.
     fn wait(&self) {
         while self.is_running() {
             thread::sleep(LOOK_EVERY);
@@ -360,7 +364,8 @@ impl Process {
     }
 }
 
-/// For a tied child: completes when the child is to leave. The value says whether all members leave together.
+/// In a tied child: completes when the child must leave. The value is true if all members leave
+/// together.
 pub(crate) fn untied() -> oneshot::Receiver<bool> {
     let (sender, receiver) = oneshot::channel();
     thread::spawn(move || {
@@ -372,7 +377,7 @@ pub(crate) fn untied() -> oneshot::Receiver<bool> {
     receiver
 }
 
-/// The options that a cluster was given, for a node of it that is started by hand.
+/// Converts the cluster's arguments into those for starting one of its nodes manually.
 fn options_of(mut arguments: impl Iterator<Item = String>) -> String {
     let mut options = String::new();
     let mut has_disk = false;
@@ -391,7 +396,7 @@ fn options_of(mut arguments: impl Iterator<Item = String>) -> String {
     options
 }
 
-/// Logs what a child writes to stderr.
+/// Forwards a child's stderr to the log.
 struct Relay {
     name: String,
     log: Log,
@@ -400,8 +405,8 @@ struct Relay {
 }
 
 impl Relay {
-    /// Runs until the child closes its stderr. Tells `started` the child's whole name once the child listens, or its last line
-    /// if it ends before that.
+    /// Runs until the child closes its stderr. Sends `started` the child's full name once the child
+    /// listens, or its last line if it exits first.
     fn run(self, stderr: ChildStderr, started: oneshot::Sender<Result<String, String>>) {
         let mut started = Some(started);
         let mut last = String::from("it said nothing");
@@ -409,7 +414,7 @@ impl Relay {
             if let Some((whole, _)) = line.split_once(" listening on ")
                 && let Some(started) = started.take()
             {
-                // This fails only if nobody waits any more: this process is about to end.
+                // This fails only if the receiver is gone: this process is about to exit.
                 let _ = started.send(Ok(whole.to_owned()));
                 self.say(&line);
             } else if started.is_none() && !self.muted.load(Ordering::Relaxed) {

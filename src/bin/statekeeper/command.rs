@@ -1,10 +1,10 @@
-//! The language of the shell: turns a line into a command. The functions are pure.
+//! The shell's command parser: turns a line into a command. The functions are pure.
 //!
-//! Two syntaxes, told apart by the parenthesis after the first word:
+//! There are two syntaxes, distinguished by a parenthesis after the first word:
 //!
 //! ```text
-//!   reward_player "player 1" 5                      words; a word in double quotes may hold anything
-//!   interface:reward_player(<<"player 1">>, 5).     a call in the Erlang original's syntax
+//!   reward_player "player 1" 5                    words; one in double quotes may hold anything
+//!   interface:reward_player(<<"player 1">>, 5).   a call in the Erlang original's syntax
 //! ```
 
 use std::fmt;
@@ -13,16 +13,16 @@ use crate::pasted::is_typographic_quote;
 use crate::syntax::{self, Word};
 use crate::verb::{self, Verb};
 
-/// The option that names a request.
+/// The option that gives a request id, for deduplication.
 pub(crate) const ID: &str = "--id";
-/// The option that goes on with a list.
+/// The option that continues a listing (pagination).
 pub(crate) const AFTER: &str = "--after";
-/// The option that lets an import overwrite servers.
+/// The option that lets an import overwrite actors.
 pub(crate) const REPLACE: &str = "--replace";
 /// The option that lets an import accept an incomplete export.
 pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
 
-/// A command of the user.
+/// A parsed shell command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Command {
     /// Join this node and another into one cluster.
@@ -39,65 +39,66 @@ pub(crate) enum Command {
     Nodes,
     /// Add to a player's points.
     RewardPlayer {
-        /// Its name.
+        /// The player's name.
         player: String,
         /// The amount, as it was typed.
         amount: String,
-        /// The request id, if given. It makes a retry safe: requests with the same id, on any node, are carried out only once.
+        /// The request id, if given. It makes a retry idempotent: requests with the same id, on any
+        /// node, are executed only once.
         id: Option<u128>,
     },
     /// Show a player's points.
     Points {
-        /// Its name.
+        /// The player's name.
         player: String,
     },
     /// List the players of the cluster.
     Players {
-        /// How their names begin.
+        /// The prefix of their names.
         beginning: String,
-        /// The last name of the list before.
+        /// The last name of the previous page.
         after: Option<String>,
     },
     /// List the players of this node.
     LocalPlayers,
     /// Show where a player is.
     Whereis {
-        /// Its name.
+        /// The player's name.
         player: String,
     },
     /// Show the cluster.
     View,
-    /// Show what was refused, and what waits.
+    /// Show the counters of refusals and queues.
     Counters,
-    /// Show what needs an operator.
+    /// Show the alarms that need an operator.
     Alarms,
-    /// Lose a node on purpose.
+    /// Kill a node on purpose, as a failover drill.
     Drill {
-        /// Its name. None if any will do.
+        /// The node's name. None if any node will do.
         node: Option<String>,
     },
     /// Kill a player's actor.
     Kill {
-        /// Its name.
+        /// The player's name.
         player: String,
     },
     /// Delete a player.
     DeletePlayer {
-        /// Its name.
+        /// The player's name.
         player: String,
         /// The request id, as for a reward.
         id: Option<u128>,
     },
-    /// Write all servers into a file.
+    /// Export all actors to a file.
     Export {
-        /// Its path, for the shell.
+        /// The path, on the shell's machine.
         file: String,
     },
-    /// Create the servers of a file.
+    /// Create the actors listed in a file.
     Import {
-        /// Its path, for the shell.
+        /// The path, on the shell's machine.
         file: String,
-        /// Whether servers that exist are overwritten.
+        /// Whether existing actors are overwritten.
         replaces: bool,
         /// Whether an incomplete export is accepted.
         allows_incomplete: bool,
@@ -107,23 +108,23 @@ pub(crate) enum Command {
         /// Their names.
         nodes: Vec<String>,
     },
-    /// Go on although something may be lost.
+    /// Continue despite a possible loss of data.
     AcceptLoss,
-    /// Waits until all copies are in place, and on disk.
+    /// Wait until all copies are in place and on disk.
     WaitSafe,
-    /// Moves busy players now, and waits for that.
+    /// Move busy players now, and wait until they have moved.
     Rebalance,
-    /// Stops all members together.
+    /// Stop all members together (a full shutdown).
     StopAll,
-    /// Leave the cluster, and end.
+    /// Leave the cluster for good, and exit.
     Leave,
     /// Explain all commands, or one.
     Help(Option<Verb>),
-    /// End, leaving the cluster before.
+    /// Exit, after leaving the cluster.
     Quit,
 }
 
-/// Why a line is no command.
+/// Why a line is not a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ParseError {
     /// No command has that name.
@@ -135,11 +136,12 @@ pub(crate) enum ParseError {
     },
     /// The command takes other arguments.
     Usage(Verb),
-    /// Erlang's way to write a name got into the shell's own syntax, or one typographic quote without the other.
+    /// The line mixes Erlang's notation for a name into the shell's own syntax, or has an unmatched
+    /// typographic quote.
     Meant {
         /// What is wrong.
         why: &'static str,
-        /// The line as it should be.
+        /// The corrected line.
         meant: String,
     },
     /// A quote or parenthesis is not closed, or the like.
@@ -187,7 +189,7 @@ impl fmt::Display for ParseError {
     }
 }
 
-/// Reads one line; none if it is empty or a comment.
+/// Parses one line. None if it is empty or a comment.
 pub(crate) fn parse(line: &str) -> Result<Option<Command>, ParseError> {
     let words = syntax::words(line).map_err(ParseError::Syntax)?;
     let Some((name, arguments)) = words.split_first() else {
@@ -227,7 +229,8 @@ pub(crate) fn parse(line: &str) -> Result<Option<Command>, ParseError> {
         .ok_or(ParseError::Usage(verb))
 }
 
-/// The line without Erlang's brackets, stray quotes and commas, if that is a command.
+/// Suggests the line without Erlang's brackets, stray quotes and commas, if that parses as a
+/// command.
 fn half_erlang(verb: Verb, arguments: &[Word]) -> ParseError {
     let bare = |word: &Word| {
         let is_erlang = |c: char| matches!(c, '<' | '>' | '"' | '\'' | ',' | '.');
@@ -341,7 +344,7 @@ fn is_option(word: &Word) -> bool {
     word.bare && word.text.starts_with("--")
 }
 
-/// Reads the arguments of `import`: one file, and options in any order.
+/// Parses the arguments of `import`: one file, and options in any order.
 fn import(arguments: &[Word]) -> Option<Command> {
     let (options, files): (Vec<&Word>, Vec<&Word>) = arguments.iter().partition(|it| is_option(it));
     let has = |option| options.iter().any(|word| word.text == option);
@@ -354,7 +357,7 @@ fn import(arguments: &[Word]) -> Option<Command> {
     })
 }
 
-/// The list of players from `[BEGINNING] [--after NAME]`.
+/// Parses the arguments of `players`: `[BEGINNING] [--after NAME]`.
 fn players(arguments: &[Word]) -> Option<Command> {
     let (beginning, after) = match arguments {
         [beginning @ .., option, after] if option.bare && option.text == AFTER => {

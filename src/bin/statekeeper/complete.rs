@@ -1,4 +1,4 @@
-//! Finds the completions for the Tab key. The functions are pure.
+//! Tab completion for the shell. The functions are pure.
 
 use crate::command::{AFTER, ALLOW_INCOMPLETE, ID, REPLACE};
 use crate::verb::Verb;
@@ -19,7 +19,7 @@ pub(crate) enum Candidates {
     Players,
 }
 
-/// Finds out what can complete the last word of `line`.
+/// Determines what can complete the last word of `line`.
 pub(crate) fn candidates(line: &str) -> Candidates {
     let (before, start) = split(line);
     match before.as_slice() {
@@ -131,7 +131,7 @@ fn erlang() -> Vec<String> {
     Verb::ALL.map(call).to_vec()
 }
 
-/// The candidates that the last word of `line` begins, each once, in order.
+/// The candidates that start with the last word of `line`, sorted and deduplicated.
 pub(crate) fn matching(mut candidates: Vec<String>, line: &str) -> Vec<String> {
     let word = &line[last_word(line)..];
     // A word typed without a quote also completes to a quoted name.

@@ -1,10 +1,10 @@
-//! `drill`: loses a node on purpose, under a small load, and reports what that has cost.
+//! `drill`: a failover drill. Kills a node on purpose under a small load, and reports the impact.
 //!
 //! ```text
-//!   may the cluster lose a node? ─► players on that node ─► rewards ─► kill ─► all copies back ─► the node again ─► report
-//!                                                              └── each answer must be one more than the one before ──┘
+//!   safety check ─► players on the victim ─► rewards ─► kill ─► repair ─► restart ─► report
+//!                                            └─ each total must grow by 1 ─┘
 //! ```
-//! The node that was asked runs the drill, and is never its victim.
+//! The node that receives the command runs the drill, and is never its victim.
 
 mod load;
 pub(crate) mod victim;
@@ -19,14 +19,15 @@ use self::victim::{Restart, Victim};
 use crate::http::Switches;
 use crate::{cluster, players, render};
 
-/// How long the cluster may take to be safe before the drill, and a member to tell its vitals.
+/// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);
-/// How long the cluster may take to have all copies again.
+/// The timeout for the repair (re-replication) of all copies.
 const HEAL_MAX: Duration = Duration::from_secs(120);
-/// How long a service manager may take to start the node again.
+/// The timeout for a service manager to restart the node.
 const RETURN_MAX: Duration = Duration::from_secs(30);
 
-/// Runs a drill with that member, or with one that fits. It goes on to its end if the shell gives up.
+/// Runs a drill against the named member, or against any suitable one. The drill runs to completion
+/// even if the shell stops waiting.
 pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<String>, String> {
     let node = node.clone();
     let drill = tokio::spawn(async move { Box::pin(alone(&node, victim.as_deref())).await });
@@ -34,8 +35,9 @@ pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<Strin
     report.map_err(|why| render::error(&why))
 }
 
-/// Two drills at once would lose two nodes. So a drill first takes a player that is named after the view: only one gets its first point,
-/// and its victim ends only in that view.
+/// Runs the drill under mutual exclusion, because two drills at once would kill two nodes. The lock
+/// is a player named after the epoch: only one drill gets its first point, and the victim exits
+/// only in that epoch.
 async fn alone(node: &Node, victim: Option<&str>) -> Result<Vec<String>, String> {
     let refused = |why| format!("no drill, nothing was done: {why}");
     let epoch = bearable(node).await.map_err(refused)?;
@@ -51,12 +53,12 @@ async fn alone(node: &Node, victim: Option<&str>) -> Result<Vec<String>, String>
         Err(why) => return Err(refused(why.to_string())),
     }
     let report = drill(node, &victim, epoch).await;
-    // If this fails, the view has changed, and the player is in nobody's way.
+    // If this fails, the view has changed, so the player blocks no later drill.
     let _ = players::delete(node, &turn, None).await;
     report
 }
 
-/// Checks that the cluster can lose a node. Returns the epoch in which that holds.
+/// Checks that the cluster can tolerate the loss of a node. Returns the epoch in which that holds.
 async fn bearable(node: &Node) -> Result<u64, String> {
     let view = node.view();
     if view.members.len() < 3 {
@@ -91,7 +93,7 @@ async fn bearable(node: &Node) -> Result<u64, String> {
     Ok(view.epoch.0)
 }
 
-/// The size of a single state has no bearing on a failover. Every other alarm has.
+/// The size of a single state does not affect a failover. Every other alarm does.
 fn forbids_a_drill(alarm: AlarmKind) -> bool {
     alarm != AlarmKind::StateNearLimit
 }
@@ -103,7 +105,7 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
         .map_err(|why| format!("no drill, no node was lost: {why}"))?;
     let (killed, lost) = (Instant::now(), node.vitals().nodes_lost);
     if let Err(why) = victim.kill(epoch).await {
-        // Without a kill, the counts show nothing.
+        // Without a kill, the counts are meaningless.
         let _ = load.end().await;
         return Err(format!("no drill, {name} was not killed: {why}"));
     }
@@ -125,7 +127,8 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
     }
 }
 
-/// Waits until the cluster has gone on from the view of that epoch, and has made its copies. Says how long that took since the kill.
+/// Waits until the cluster serves in a later view than `epoch` and has repaired its copies. Returns
+/// a line with the time since the kill.
 async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
     let has_gone_on = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
     let view = timeout(HEAL_MAX, node.wait_for(has_gone_on)).await;
@@ -142,7 +145,7 @@ async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String
     Ok(format!("all copies back after {} ms", ms(killed.elapsed())))
 }
 
-/// Brings the victim back, and says how that went.
+/// Restarts the victim, and describes the result.
 async fn start_again(node: &Node, victim: &Victim) -> String {
     let name = victim.name();
     let started = match (&victim.restart, cluster::switchboard()) {

@@ -1,6 +1,7 @@
-//! The line editor of a terminal: history, completion, and a log that does not garble the line.
+//! The terminal's line editor: history, completion, and log output that does not garble the line.
 //!
-//! Reading a line blocks, so the editor has a thread of its own: a prompt goes in, an [`Input`] comes out.
+//! Reading a line blocks, so the editor has its own thread: a prompt goes in, an [`Input`] comes
+//! out.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -34,19 +35,19 @@ use crate::place::Place;
 
 /// How many lines the history keeps.
 const HISTORY_MAX: usize = 1_000;
-/// How long the Tab key waits for completions. Those of a node on another continent take half a second.
+/// The timeout for tab completion. A node on another continent takes half a second.
 const TAB_MAX: Duration = Duration::from_secs(1);
-/// How long the editor may take to give the terminal back.
+/// The timeout for the editor to restore the terminal.
 pub(crate) const CLOSE_MAX: Duration = Duration::from_millis(500);
 
 type Lines = rustyline::Editor<Helping, DefaultHistory>;
 
-/// The editor's thread, as the shell sees it.
+/// The shell's handle to the editor thread.
 #[derive(Debug)]
 pub(crate) struct Editor {
     prompts: std_mpsc::Sender<String>,
     inputs: mpsc::Receiver<Input>,
-    /// Whether the thread has a prompt, and its input has not been received yet.
+    /// Whether a prompt was sent and its input has not been received yet.
     asked: bool,
 }
 
@@ -109,25 +110,26 @@ impl Editor {
         })
     }
 
-    /// Asks for a line, unless one is being edited already.
+    /// Prompts for a line, unless one is already being edited.
     pub(crate) fn ask(&mut self, prompt: String) {
         // If the thread has ended, `answer` finds its channel closed.
         self.asked = self.asked || self.prompts.send(prompt).is_ok();
     }
 
-    /// Waits for the line that was asked for. Can be cancelled and called again.
+    /// Waits for the prompted line. Cancel safe.
     pub(crate) async fn answer(&mut self) -> Input {
         let input = self.inputs.recv().await;
         self.asked = false;
         input.unwrap_or(Input::End)
     }
 
-    /// Restores the terminal. Returns whether that took a SIGINT to this process.
+    /// Restores the terminal. Returns whether that required sending SIGINT to this process.
     pub(crate) async fn close(mut self, log: &Log) -> bool {
         let asked = self.asked;
         if asked {
-            // The terminal is in raw mode, and only the editor knows how it was before. SIGINT makes it return;
-            // it holds that signal's handler while it reads. The shell's own `kill` needs no unsafe code.
+            // The terminal is in raw mode, and only the editor has the previous settings. The
+            // editor handles SIGINT while it reads, and returns on it. Using `kill` of `sh` avoids
+            // unsafe code.
             let sent = Command::new("sh")
                 .args(["-c", "kill -INT $PPID"])
                 .stdin(Stdio::null())
@@ -154,14 +156,14 @@ fn read(
         job::wait_for_foreground();
         return match lines.readline_with_initial(prompt, (&typed.0, &typed.1)) {
             Ok(text) => {
-                // The history gets pasted text line by line.
+                // Pasted text enters the history line by line.
                 let mut added = false;
                 for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
                     added |= lines.add_history_entry(line).unwrap_or(false);
                 }
                 if let Some(history) = history.filter(|_| added) {
-                    // The line is appended at once, since shells of other nodes write to this file, too. If the disk is full,
-                    // only the history suffers.
+                    // Append at once, because the shells of other nodes also write to this file. If
+                    // the disk is full, only the history is affected.
                     let _ = lines.append_history(history);
                 }
                 Input::Line(text)
@@ -183,13 +185,13 @@ fn read(
             Err(ReadlineError::Io(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
                 Input::Bad("the line is not UTF-8; it was skipped".to_owned())
             }
-            // The terminal is gone; the variants may grow.
+            // The terminal is gone, or the error is of a variant added later.
             Err(_) => Input::End,
         };
     }
 }
 
-/// Notes at Ctrl-C whether the line was empty, and leaves the rest to the editor.
+/// Records at Ctrl-C whether the line was empty. The editor then handles the key as usual.
 struct NoteIfEmpty(Arc<AtomicBool>);
 
 impl ConditionalEventHandler for NoteIfEmpty {
@@ -205,11 +207,12 @@ impl ConditionalEventHandler for NoteIfEmpty {
     }
 }
 
-/// The line that was being edited at Ctrl-Z: what is left and right of the cursor.
+/// The line that was being edited at Ctrl-Z: the text left and right of the cursor.
 type Paused = Arc<Mutex<Option<(String, String)>>>;
 
-/// At Ctrl-Z, has the editor give the terminal back before the process stops. The editor's own way takes the terminal again as soon as
-/// the process goes on. After `bg` that would stop the node once more.
+/// At Ctrl-Z, makes the editor release the terminal before the process is suspended. The editor's
+/// default handling retakes the terminal as soon as the process resumes, which after `bg` would
+/// suspend the node again.
 struct Pause(Paused);
 
 impl ConditionalEventHandler for Pause {

@@ -1,4 +1,5 @@
-//! Opens the door for Erlang, with the module `interface` of the Erlang original, and says the line to type.
+//! Starts the Erlang listener with the Erlang original's module `interface`, and prints how to
+//! connect.
 
 use std::path::{self, PathBuf};
 use std::time::Duration;
@@ -11,19 +12,21 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::players::{self, Call, Player};
 
-/// With the leave that follows, the program still ends before `docker stop` kills it.
+/// Short enough that, with the leave that follows, the binary exits before `docker stop` kills it.
 const CLOSE_MAX: Duration = Duration::from_millis(700);
 
-/// Whether there is a door, and whom it lets in.
+/// Whether the Erlang listener runs, and its cookie.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Erlang")]
 #[group(skip)]
 pub(crate) struct Options {
-    /// Be an Erlang node to erl and iex on this machine, with the module `interface`. --cluster passes it on
+    /// Act as an Erlang node for erl and iex on this machine, with the module `interface`.
+    /// --cluster passes it on
     #[arg(id = "erlang", long, env = "STATEKEEPER_ERLANG", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub(crate) is_on: bool,
 
-    /// The file with the cookie of these Erlang nodes, never that of --cookie-file [default: ~/.erlang.cookie]
+    /// The file with the cookie of those Erlang nodes, never that of --cookie-file [default:
+    /// ~/.erlang.cookie]
     #[arg(
         id = "erlang-cookie-file",
         long,
@@ -35,7 +38,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Finds a wrong option before the node joins a cluster.
+    /// Validates the options before the node joins a cluster.
     pub(crate) fn check(&self) -> Result<()> {
         let has_use = self.is_on || self.cookie_file.is_none();
         ensure!(
@@ -46,7 +49,7 @@ impl Options {
     }
 }
 
-/// Opens the door, if the options want one.
+/// Starts the Erlang listener if the options enable it.
 pub(crate) async fn open(options: &Options, node: &Node) -> Result<Option<Door>> {
     if !options.is_on {
         return Ok(None);
@@ -60,21 +63,22 @@ pub(crate) async fn open(options: &Options, node: &Node) -> Result<Option<Door>>
     Ok(Some(door.open().await?))
 }
 
-/// Lets the door carry out what it has read, for [`CLOSE_MAX`] at most. If this node is about to stop all others, it waits for all of that
-/// time: their doors get no notice, and need it as well.
+/// Lets the listener finish the requests that it has read, for at most [`CLOSE_MAX`]. If this node
+/// is about to stop all others, it waits for the full time: their listeners are not notified, and
+/// need that time too.
 pub(crate) async fn close(door: Option<Door>, stops_all: bool) {
     let Some(door) = door else { return };
     let deadline = Instant::now() + CLOSE_MAX;
-    // The log tells what is left.
+    // The log reports any unfinished requests.
     let _ = timeout_at(deadline, door.close()).await;
     if stops_all {
         sleep_until(deadline).await;
     }
 }
 
-/// The line that says how to get in.
+/// The log line that explains how to connect.
 pub(crate) fn way_in(options: &Options, node: &NodeName) -> String {
-    // Erlang keeps hosts with a dot apart from those without.
+    // Erlang separates hosts with a dot (long names) from those without (short names).
     let has_dot = node.as_str()[node.short().len()..].contains('.');
     let own = if node.short() == "shell" {
         "erlang"
@@ -85,7 +89,7 @@ pub(crate) fn way_in(options: &Options, node: &NodeName) -> String {
         true => format!("-name {own}@127.0.0.1"),
         false => format!("-sname {own}"),
     };
-    // With -setcookie, other users could read the cookie in the list of processes.
+    // With -setcookie, other users could read the cookie in the process list.
     let cookie = options.cookie_file.as_ref().map(|file| {
         let file = path::absolute(file).unwrap_or_else(|_| file.clone());
         let file = Term::Binary(file.into_os_string().into_encoded_bytes());
@@ -107,7 +111,7 @@ async fn interface(node: Node, function: String, arguments: Vec<Term>) -> Result
         ("reward_player", [player, amount, id @ ..]) if id.len() <= 1 => {
             let rewarded = reward(to_change(player, id)?, amount).await?;
             rewarded.map_err(|crash| {
-                // In Erlang, this function would have called the player.
+                // In Erlang, this function would have called the player with `gen_server:call`.
                 let request = Term::tuple([Term::atom("reward"), amount.clone()]);
                 let arguments = Term::List(vec![player.clone(), request]);
                 let call = Term::tuple([Term::atom("gen_server"), Term::atom("call"), arguments]);
@@ -157,7 +161,7 @@ async fn reward(player: Server<Player>, amount: &Term) -> Result<Result<Term, Te
     if amount.is_integer() && !matches!(amount, Term::Integer(_)) {
         return Ok(Ok(out_of_range()));
     }
-    // Only the text of an integer is that of a number: `"5"` and `'5'` keep their quotes.
+    // Only an integer term formats as a number: `"5"` and `'5'` keep their quotes.
     match player
         .call(|to| Call::Reward(format!("{amount:.200}"), to))
         .await

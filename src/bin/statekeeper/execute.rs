@@ -1,5 +1,5 @@
-//! Carries commands out: calls the node, and renders its answers. This gets the lines of the node's own shell, and of all
-//! shells that are attached to the node.
+//! Executes shell commands: calls the node and renders the results. Handles the lines of the node's
+//! own shell and of all attached shells.
 
 use statekeeper::Node;
 use statekeeper::NodeName;
@@ -12,10 +12,10 @@ use crate::drill::{self, victim};
 use crate::syntax::quoted;
 use crate::{players, render};
 
-/// How many players of the cluster a person gets at once.
+/// The page size of `players` in an interactive shell.
 const SHOWN_MAX: usize = 100;
 
-/// Answers a shell.
+/// Handles a request from a shell.
 pub(crate) async fn answer(node: Node, question: Question) -> Answer {
     match question {
         Question::Run { ref line, .. } if line.starts_with(transfer::ORDER) => {
@@ -133,23 +133,24 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         Command::Help(None) => Ok(render::help()),
         Command::Help(Some(verb)) => Ok(render::help_on(verb)),
         Command::Leave => render::left(node.leave_for_good().await).and_then(one),
-        // The shell ends itself.
+        // The shell handles this command itself.
         Command::Quit => Ok(Vec::new()),
     }
 }
 
-/// Carries out a command that the nodes of all programs have.
+/// Executes a built-in command that the nodes of every application have.
 async fn of_every_node(node: &Node, command: &str) -> Answer {
     let (line, person) = (command.to_owned(), false);
     Box::pin(node.answer(Question::Run { line, person })).await
 }
 
-/// The id of what a person changes, who cannot know in advance that a retry will be needed.
+/// A random request id for an interactive change, because a user cannot know in advance that a
+/// retry will be needed.
 fn id_for(person: bool) -> Option<u128> {
     person.then(|| rand::random::<u64>().into())
 }
 
-/// The error for a player that was not found. Whoever typed the name of a node meant the node.
+/// The error for a player that was not found, with a hint if the name is that of a node.
 fn or_node(node: &Node, name: &str, error: String) -> String {
     let is_it = |member: &NodeName| member.as_str() == name || member.short() == name;
     if !node.view().members.iter().any(is_it) {

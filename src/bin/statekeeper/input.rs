@@ -1,5 +1,5 @@
-//! The input of a shell, and the lines of standard input if that is no terminal: a script in UTF-8, or in UTF-16 with a
-//! byte-order mark, as Windows saves it.
+//! The input of a shell, and the reader for standard input that is not a terminal: a script in
+//! UTF-8, or in UTF-16 with a byte-order mark, as Windows saves it.
 
 use std::io::{self, BufRead, Cursor, Read};
 use std::thread;
@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::pasted::is_blank;
 
-/// The longest line, in bytes: longer than any sensible command, and short enough to hold.
+/// The line length limit, in bytes: longer than any sensible command, and short enough to buffer.
 const LINE_MAX: u64 = 1 << 20;
 /// How many lines are read ahead.
 const AHEAD_MAX: usize = 64;
@@ -18,7 +18,7 @@ const AHEAD_MAX: usize = 64;
 pub(crate) enum Input {
     /// A line, or several that were pasted at once.
     Line(String),
-    /// Input that is not a valid line: the reason.
+    /// Input that is not a valid line, with the reason.
     Bad(String),
     /// The user cancelled the line with Ctrl-C.
     Cancelled {
@@ -53,7 +53,8 @@ pub(crate) fn lines() -> mpsc::Receiver<Input> {
     receiver
 }
 
-/// The lines of a text in which a return alone ends a line, as old programs save it. Otherwise such a script would be one comment.
+/// Splits at bare carriage returns, which old editors use as line endings. Otherwise such a script
+/// would be one comment.
 fn separate(input: Input) -> Vec<Input> {
     match input {
         Input::Line(text) => {
@@ -64,16 +65,18 @@ fn separate(input: Input) -> Vec<Input> {
     }
 }
 
-/// Reads two bytes of UTF-16.
+/// Decodes a UTF-16 code unit in one byte order.
 type Unit = fn([u8; 2]) -> u16;
 
-/// Finds out how the text is written, and returns it without a mark of UTF-16. None stands for UTF-8.
+/// Detects the encoding, and returns the input without a UTF-16 byte-order mark. None stands for
+/// UTF-8.
 fn encoding(mut input: impl BufRead) -> (Option<Unit>, impl BufRead) {
     let mut mark = Vec::new();
-    // No text in UTF-8 begins with one of these bytes. So this waits for no second byte of a program that sends its lines singly.
+    // No UTF-8 text starts with one of these bytes. So this never blocks on a second byte from a
+    // program that sends its lines one at a time.
     let begins = input.fill_buf().ok().and_then(|begin| begin.first());
     if matches!(begins, Some(0xff | 0xfe)) {
-        // An error shows again at the first line.
+        // An error recurs when the first line is read.
         let _ = input.by_ref().take(2).read_to_end(&mut mark);
     }
     let unit: Option<Unit> = match mark[..] {
@@ -126,7 +129,7 @@ fn read_utf16(input: &mut impl BufRead, unit: Unit) -> Input {
 
 fn checked(line: Option<String>) -> Input {
     match line {
-        // UTF-16 without a mark looks like this.
+        // UTF-16 without a byte-order mark looks like this.
         Some(line) if line.trim_matches(is_blank).contains('\0') => {
             Input::Bad("the line has zero bytes; save the script as UTF-8".to_owned())
         }
@@ -181,7 +184,7 @@ mod tests {
 
     #[test]
     fn utf_16_with_a_mark_is_read_in_both_byte_orders() {
-        // Of each character here, one byte is that of a newline.
+        // Each non-ASCII letter here contains the byte of a newline.
         let text = "\u{feff}kill \u{a05}\u{10a}\r\n\nview";
         let lines = ["kill \u{a05}\u{10a}\r\n", "\n", "view"].map(|l| Input::Line(l.into()));
         let encoded = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {

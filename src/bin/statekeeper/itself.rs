@@ -1,20 +1,21 @@
-//! This program's own file, for the processes that it starts.
+//! The path of this executable, for the processes that it spawns.
 
 use std::env;
 use std::path::PathBuf;
 
-/// Leads to the file that runs, on Linux.
+/// On Linux, a link to the running executable.
 const RUNNING: &str = "/proc/self/exe";
 
-/// The file by its name. Another build may have taken that name meanwhile.
+/// The executable's path. Another build may have replaced the file since the start.
 pub(crate) fn file() -> PathBuf {
-    // Linux knows the name from `/proc`. Where that is missing, what started this process finds the file again: a path, or a name that
-    // the system looks up in `PATH`.
+    // Linux reads the path from `/proc`. Without `/proc`, fall back to `argv[0]`: a path, or a name
+    // that the system looks up in `PATH`.
     let called = || env::args_os().next().unwrap_or_default().into();
     env::current_exe().unwrap_or_else(|_| called())
 }
 
-/// The file that runs, also after another build has taken its name. Only Linux has a path to it.
+/// The running executable, even after another build has replaced the file. Only Linux has such a
+/// path.
 pub(crate) fn running() -> PathBuf {
     let running = PathBuf::from(RUNNING);
     if running.exists() { running } else { file() }

@@ -1,4 +1,5 @@
-//! How the shell that started this process treats it: as a job in the background, or as one that outlives its terminal.
+//! Unix job control: whether this process is a background job, and whether it ignores signals in
+//! order to outlive its terminal.
 
 use std::fs;
 use std::io;
@@ -10,11 +11,11 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{getpgrp, tcgetpgrp};
 use tokio::signal::unix::SignalKind;
 
-/// How often a job in the background looks whether it has the terminal.
+/// How often a background job polls whether it has the terminal.
 const FOREGROUND_LOOK: Duration = Duration::from_millis(100);
 
-/// Whether whoever started this process had it ignore a signal, as `nohup` does with SIGHUP, and scripts with SIGINT for what they
-/// start in the background. A signal that this process handles is not ignored.
+/// Whether the parent made this process ignore a signal, as `nohup` does with SIGHUP, and as
+/// scripts do with SIGINT for background jobs. A signal that this process handles is not ignored.
 pub(crate) fn ignores(signal: SignalKind) -> bool {
     match fs::read_to_string("/proc/self/status") {
         Ok(status) => has_ignored(&status, signal.as_raw_value()),
@@ -22,37 +23,41 @@ pub(crate) fn ignores(signal: SignalKind) -> bool {
     }
 }
 
-/// Whether the terminal at standard input belongs to another job, as after `./start.sh a &`. The system stops whoever reads it all the
-/// same (SIGTTIN), or changes its settings (SIGTTOU).
+/// Whether the terminal at standard input belongs to another job, as after `./start.sh a &`. The
+/// system suspends a background job that reads the terminal (SIGTTIN) or changes its settings
+/// (SIGTTOU).
 pub(crate) fn is_in_background() -> bool {
-    // This fails if the terminal does not control this process, which can read it then. It is 0 if the job is out of our sight.
+    // This fails if it is not our controlling terminal, which we can then read. It returns 0 if the
+    // foreground job is not visible to this process.
     tcgetpgrp(io::stdin()).is_ok_and(|job| job.as_raw() > 0 && job != getpgrp())
 }
 
-/// Keeps a signal from stopping or ending this process, as if the process ignored it. Threads that run already still get the signal.
+/// Blocks a signal, so that it neither suspends nor kills this process. Threads that already run
+/// still receive it.
 pub(crate) fn block(signal: Signal) {
     // This fails only for a signal that does not exist.
     let _ = SigSet::from(signal).thread_block();
 }
 
-/// Blocks until the terminal belongs to this job: for as long as the user likes.
+/// Blocks until this job is in the foreground, without a timeout.
 pub(crate) fn wait_for_foreground() {
     while is_in_background() {
         thread::sleep(FOREGROUND_LOOK);
     }
 }
 
-/// Stops this job, as Ctrl-Z does. Returns when it goes on.
+/// Suspends this job, as Ctrl-Z does. Returns when it resumes.
 pub(crate) fn stop() {
-    // The signal goes to the whole group. The shell's own `kill` needs no unsafe code. If it fails, the job just goes on.
+    // The signal goes to the whole process group. Using `kill` of `sh` avoids unsafe code. If it
+    // fails, the job keeps running.
     let _ = Command::new("sh")
         .args(["-c", "kill -TSTP 0"])
         .stdin(Stdio::null())
         .status();
 }
 
-/// The same as [`ignores`], where no file tells it: a child ignores what its parent ignores, and no other signal. So the child sends the
-/// signal to itself, and succeeds if it survives that.
+/// The fallback of [`ignores`] without `/proc`. A child ignores exactly the signals that its parent
+/// ignores. So a child sends the signal to itself, and succeeds if it survives.
 fn child_ignores(signal: i32) -> bool {
     let mut child = Command::new("sh");
     child.args(["-c", &format!("kill -{signal} $$")]);

@@ -1,5 +1,5 @@
-//! Whether the system gives this process what a node needs. A node that gets less fails later, in ways that look like faults of the
-//! network or of other nodes.
+//! Checks at startup the resource limits (ulimit) on open files and threads. A node with lower
+//! limits fails later, in ways that look like faults of the network or of other nodes.
 
 use std::num::NonZero;
 use std::sync::Mutex;
@@ -7,15 +7,17 @@ use std::thread;
 
 use nix::sys::resource::{Resource, getrlimit};
 
-/// The fewest files, connections included, that a node must be able to open. A node alone has 15, and each link is one more.
+/// The minimum number of file descriptors, connections included. A single node uses 15, and each
+/// link one more.
 const FILES_MIN: u64 = 64;
-/// How many threads a node has at times, beside those that it works with: for files, for names, and for its guardian.
+/// How many threads a node may need besides its workers: for file I/O, name resolution and its
+/// guardian.
 const THREADS_BESIDE: usize = 8;
 
-/// Checks the limits for a node with that many threads. By default, it has as many as there are processors.
+/// Checks the limits for a node with that many worker threads. The default is one per processor.
 ///
 /// # Errors
-/// What is too low, and how it is raised.
+/// Which limit is too low, and how to raise it.
 pub(crate) fn check(threads: Option<usize>) -> Result<(), String> {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(now, _)| now);
     if files < FILES_MIN {
@@ -37,8 +39,9 @@ pub(crate) fn check(threads: Option<usize>) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts threads until there are that many or the system refuses one, ends them, and returns their number. Nobody can ask for the
-/// limit: it counts the other processes of the user, or of the container.
+/// Spawns up to `most` threads at once, stops them, and returns how many the system allowed. The
+/// limit cannot be queried, because it also counts the other processes of the user or the
+/// container.
 fn threads_at_once(most: usize) -> usize {
     let (all_run, mut started) = (Mutex::new(()), 0);
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! The log: to stderr, and around the prompt while a line is being edited.
+//! Logging setup. The log goes to stderr, or above the prompt while a line is being edited.
 
 mod json;
 
@@ -15,25 +15,26 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::args::{Level, LogFormat};
 
-/// The most lines that wait for the line editor. Further lines are dropped, so that no thread has to wait.
+/// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
+/// blocks.
 const WAITING_MAX: usize = 1_000;
 
-/// Where the lines of the log go; clones are handles to the same one.
+/// The destination of log lines. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     /// The line editor's printer, while there is one.
     editor: Arc<Mutex<Option<SyncSender<String>>>>,
-    /// Whether the program's own lines have time and level, as all others. A person at a shell needs neither, and a node of
-    /// `--cluster` is read by its parent.
+    /// Whether the binary's own lines have a timestamp and a level, like all others. An interactive
+    /// user needs neither, and the output of a `--cluster` child is parsed by its parent.
     has_times: bool,
-    /// Whether the program's own lines are JSON.
+    /// Whether the binary's own lines are JSON.
     is_json: bool,
 }
 
 impl Log {
-    /// Starts the log. An explicit `level` overrides RUST_LOG, and RUST_LOG overrides the default, unless it is empty. By default,
-    /// the log has warnings and errors. If the node is one `of_its_own`, and has no shell in a terminal, it also has the nodes that
-    /// join and leave.
+    /// Starts the log. An explicit `level` overrides RUST_LOG, and a non-empty RUST_LOG overrides
+    /// the default of warnings and errors. If the node is not a child of `--cluster` (`of_its_own`)
+    /// and has no interactive shell, the default also logs the nodes that join and leave.
     pub(crate) fn start(
         level: Option<Level>,
         format: LogFormat,
@@ -86,7 +87,7 @@ impl Log {
         self.write(format!("{text}{line}\n"));
     }
 
-    /// Writes a line of the log of another node.
+    /// Forwards a log line of another node.
     pub(crate) fn relay(&self, node: &str, line: &str) {
         match self.is_json && line.starts_with('{') {
             true => self.write(format!("{line}\n")),
@@ -94,7 +95,7 @@ impl Log {
         }
     }
 
-    /// Writes why the program ends, if the log is JSON. Otherwise it returns false.
+    /// Logs a fatal error if the log is JSON. Otherwise returns false.
     pub(crate) fn last_error(&self, error: &str) -> bool {
         if self.is_json {
             self.write(json::line(tracing::Level::ERROR, error));
@@ -102,10 +103,10 @@ impl Log {
         self.is_json
     }
 
-    /// From now on the line editor prints, above the line that is being edited.
+    /// Routes the log through the line editor, which prints above the line that is being edited.
     pub(crate) fn print_through(&self, mut printer: impl ExternalPrinter + Send + 'static) {
         let (sender, lines) = sync_channel::<String>(WAITING_MAX);
-        // Printing blocks until the editor reads, so it has a thread of its own, which nobody waits for.
+        // Printing blocks until the editor reads, so it runs on a detached thread.
         thread::spawn(move || {
             for line in lines {
                 if printer.print(line).is_err() {
@@ -116,7 +117,7 @@ impl Log {
         *self.editor.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
     }
 
-    /// From now on everything goes to stderr again.
+    /// Routes the log to stderr again.
     pub(crate) fn print_directly(&self) {
         *self.editor.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -136,9 +137,10 @@ impl Log {
     }
 }
 
-/// The filter for a level. It passes only errors of ractor, since ractor warns of every connection that ends. `crashes` is
-/// false where a shell shows crashes to its user anyway: then the log only names the file of a crash. `news` is true if there is
-/// no shell to show which nodes join and leave. Whoever sees an alarm begin also sees it end.
+/// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
+/// that closes. `crashes` is false if a shell shows crashes to its user anyway: the log then only
+/// names the crash file. `news` is true if no shell shows which nodes join and leave. A log that
+/// shows an alarm being raised also shows it being cleared.
 fn filter(level: Level, crashes: bool, news: bool) -> EnvFilter {
     EnvFilter::new(match level {
         Level::Off | Level::Error => level.as_str().to_owned(),

@@ -1,22 +1,23 @@
-//! The node program: one node of the player system, and its shell.
+//! The binary: one node of the player demo, and its shell. This file has the startup and the
+//! graceful shutdown.
 //!
 //! ```text
-//!   args ─► main ─┬─ task       help, status and the like: no node starts
-//!                 ├─ allocator  the option that a node's memory needs
-//!                 ├─ limits     whether the system lets a node have what it needs
-//!                 ├─ cluster    --cluster: more nodes, as child processes
-//!                 ├─ web ─ http  the door for HTTP; `http` is the library's module
-//!                 ├─ erlang     the door for Erlang, and its module `interface`
-//!                 ├─ service    what systemd is told
-//!                 ├─ signals ─ job   the end, and what the shell that started the program wants
-//!                 └─ shell ─┬─ editor      a terminal
-//!                           ├─ transfer    export and import: the shell has the file
-//!                           └─ place       the node of this process, or with --remsh another one
-//!                               └─ execute ─┬─ command ─ verb, syntax ─ pasted   a line in, a command out
-//!                                           ├─ complete           what the Tab key offers
-//!                                           ├─ drill              loses a node on purpose
-//!                                           ├─ players            the server type and its interface
-//!                                           └─ render             what a result looks like
+//!   args ─► main ─┬─ task        help, status and the like: no node starts
+//!                 ├─ allocator   mimalloc and its configuration
+//!                 ├─ limits      checks the limits on files and threads
+//!                 ├─ cluster     --cluster: more nodes, as child processes
+//!                 ├─ web ─ http  the HTTP API; `http` is the library's module
+//!                 ├─ erlang      the Erlang listener, and its module `interface`
+//!                 ├─ service     systemd notifications
+//!                 ├─ signals ─ job   shutdown signals and job control
+//!                 └─ shell ─┬─ editor    line editing in a terminal
+//!                           ├─ transfer  export and import: the file is on the shell's side
+//!                           └─ place     the node of this process, or with --remsh another one
+//!                               └─ execute ─┬─ command ─ verb, syntax ─ pasted   the parser
+//!                                           ├─ complete  tab completion
+//!                                           ├─ drill     kills a node on purpose
+//!                                           ├─ players   the actor type and its interface
+//!                                           └─ render    formats results
 //! ```
 
 mod allocator;
@@ -77,28 +78,29 @@ use crate::shell::{Ended, complain};
 use crate::signals::Signals;
 use crate::web::Door;
 
-/// How long the shell waits for the node's cluster.
+/// How long the shell waits for the node to find its cluster.
 const FIND_MAX: Duration = Duration::from_secs(3);
-/// How long an attached shell waits for a node that does not run yet, and how often it looks.
+/// How long an attached shell waits for a node that does not run yet, and its polling interval.
 const APPEAR_MAX: Duration = Duration::from_secs(1);
 const APPEAR_LOOK: Duration = Duration::from_millis(20);
-/// How long all that follows the shell may take: the node leaves, and so do the others of `--cluster`. After that, the process ends
-/// all the same. `docker stop` kills after 10 s; before this begins, the line editor may take half a second.
+/// The timeout for the graceful shutdown after the shell ends, in which this node and the others of
+/// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
+/// line editor may take half a second before this timeout starts.
 const END_MAX: Duration = Duration::from_millis(8_400);
 const _: () = assert!(END_MAX.as_millis() + editor::CLOSE_MAX.as_millis() < 9_000);
-/// How long a node may take to leave when all nodes that could take over end as well.
+/// The timeout for a leave when all nodes that could take over are also shutting down.
 const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
 
 /// How a node leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Leave {
-    /// Until it is started again: the others expect it back.
+    /// Until its restart: the other nodes expect it back.
     ForNow,
     /// For good.
     ForGood,
-    /// For good, and all other members at the same time: nobody is left to miss anything.
+    /// For good, together with all other members: no node remains that needs the data.
     Together,
-    /// All members at the same time, and their disks keep everything.
+    /// A full shutdown: all members stop together, and their disks keep everything.
     AllForNow,
 }
 
@@ -108,7 +110,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if io::stdin().is_terminal() && job::is_in_background() {
-        // `stty tostop` must not stop a node that writes its log.
+        // `stty tostop` must not suspend a node that writes its log.
         job::block(Signal::SIGTTOU);
     }
     let mut args = match Args::read(std::env::args_os()) {
@@ -140,7 +142,7 @@ fn main() -> ExitCode {
         complain(&format!("error: {limit}"));
         return ExitCode::FAILURE;
     }
-    // As many workers as there are processors, for the machine or for its container, is tokio's default.
+    // tokio defaults to one worker per processor of the machine or its container.
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if let Some(threads) = args.threads {
         runtime.worker_threads(threads);
@@ -188,7 +190,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs a shell, or one command, in a node that runs already. Returns whether all went well.
+/// Runs a shell, or one command, against a running node. Returns whether it succeeded.
 async fn attach(name: &str, args: &Args, log: &Log) -> Result<bool> {
     let place = Place::There(find(name, args).await?);
     if let Some(line) = &args.eval {
@@ -214,15 +216,15 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
     }
 }
 
-/// One node's life: start, shell, leave. Returns whether all went well.
+/// Runs one node: startup, shell, graceful shutdown. Returns whether it succeeded.
 async fn run(args: &Args, log: &Log) -> Result<bool> {
     let mut signals = Signals::new().context("cannot heed signals")?;
     let (node, children, erlang) = tokio::select! {
         started = Box::pin(start(args, log)) => started?,
-        // The select has dropped `start` by now, and with it killed the children.
+        // The select has dropped `start` by now, which killed the children.
         signal = signals.any() => std::process::exit(signal.code()),
     };
-    // If a signal comes meanwhile, the node leaves as always.
+    // If a signal arrives meanwhile, the node leaves as usual.
     let found = tokio::select! {
         () = find_cluster(&node, args, log) => true,
         _ = signals.any() => false,
@@ -236,7 +238,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
     } else if args.no_shell {
         together = tokio::select! {
             together = wait(args.tied, &mut signals) => together,
-            // An attached shell told the node to leave, or the node failed internally.
+            // An attached shell made the node leave, or the node failed internally.
             _ = node.departed() => false,
         };
         Ended::SILENT
@@ -265,7 +267,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
     tokio::select! {
         left = end(&node, children.as_ref(), leave, (args.drain(), patience), ended) => match node.departed().now_or_never() {
             Some(failed @ Stopped::Failed(_)) => Err(failed.into()),
-            // None if the leave took too long. Then `end` has reported that.
+            // None if the leave timed out, which `end` has reported.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
         },
         signal = signals.impatience() => {
@@ -302,7 +304,8 @@ async fn start(
     };
     #[cfg(debug_assertions)]
     let builder = match std::env::var("STATEKEEPER_POWER_CUTS").map(|ms| ms.parse()) {
-        // The value is for how many milliseconds the node waits for a folder if the others have everything.
+        // The value is how many milliseconds the node waits for a missing store if the others have
+        // all records.
         Ok(ms) => builder
             .play_power_cuts()
             .wait_for_folders(Duration::from_millis(ms.context("STATEKEEPER_POWER_CUTS")?)),
@@ -311,7 +314,7 @@ async fn start(
     players::set_sure(args.sure);
     drill::victim::note_start(args);
     let node = builder.start().await?;
-    // The page of another node shows them, too.
+    // Count calls even without the HTTP API: another node's dashboard shows them, too.
     node.count_calls();
     #[cfg(debug_assertions)]
     if std::env::var_os("STATEKEEPER_BREAKS_DOWN").is_some() {
@@ -339,14 +342,16 @@ async fn start(
     Ok((node, children, erlang))
 }
 
-/// Leaves, since a door has not opened. The error of the door is the one to tell.
+/// Leaves the cluster because a listener failed to start. Returns the listener's error, which is
+/// the one to report.
 async fn give_up(node: &Node, error: anyhow::Error) -> anyhow::Error {
     let _ = node.leave().await;
     error
 }
 
-/// Waits a moment for the cluster that the node looks for, so that the first command finds it. If that takes longer, tells the person
-/// at the shell which nodes are missing. Elsewhere the node's own log does.
+/// Waits briefly for the node to find its cluster, so that the first command succeeds. If that
+/// takes longer, an interactive shell shows which nodes are missing. Otherwise the node's own log
+/// does.
 async fn find_cluster(node: &Node, args: &Args, log: &Log) {
     if args.cluster.is_some() {
         return;
@@ -372,7 +377,8 @@ async fn find_cluster(node: &Node, args: &Args, log: &Log) {
     }
 }
 
-/// What a node says whose list names only nodes of this machine that do not run. One may be misspelt.
+/// The message for a node whose list names only nodes of this machine that are not running. A name
+/// may be misspelt.
 fn nobody_yet(name: &NodeName, args: &Args) -> String {
     let running = Attached::all(args.data.as_deref()).unwrap_or_default();
     let running = running.iter().map(Attached::name);
@@ -390,7 +396,7 @@ fn nobody_yet(name: &NodeName, args: &Args) -> String {
     )
 }
 
-/// Waits until the process must end. Returns whether all other members end with it.
+/// Waits until the process must shut down. Returns whether all other members shut down with it.
 async fn wait(tied: bool, signals: &mut Signals) -> bool {
     let untied = async {
         match tied {
@@ -404,8 +410,9 @@ async fn wait(tied: bool, signals: &mut Signals) -> bool {
     }
 }
 
-/// Hands over, leaves the cluster, and ends the children. Returns whether everything was handed over. If a command asked for
-/// the end, or the hand-over failed, the result is printed.
+/// Graceful shutdown: hands over, leaves the cluster, and stops the children. Returns whether
+/// everything was handed over. Prints the result if a command asked for the shutdown or the
+/// handover failed.
 async fn end(
     node: &Node,
     children: Option<&Children>,
@@ -422,14 +429,14 @@ async fn end(
         match leave {
             Leave::ForNow => node.leave().await,
             Leave::AllForNow => {
-                // If a disk takes nothing, the nodes stop all the same, and its log has said so.
+                // If a disk rejects writes, the nodes stop anyway. Its node has logged the failure.
                 let _ = node.stop_all().await;
                 node.leave().await
             }
             Leave::ForGood | Leave::Together => node.leave_for_good().await,
         }
     };
-    // Nobody needs this process any more when the node has departed: what is left ends with the process.
+    // Once the node has departed, no peer needs this process. Remaining tasks end with it.
     let leaving = async {
         tokio::select! {
             result = leaving => result,
@@ -446,7 +453,7 @@ async fn end(
             "not handed over within {patience:?}; the node ends all the same"
         ))),
     };
-    // The reason of a failure says more, and follows.
+    // After a failure, its reason is printed later and is more specific.
     let has_failed = matches!(node.departed().now_or_never(), Some(Stopped::Failed(_)));
     if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.

@@ -1,10 +1,12 @@
-//! Mends text that comes from a web page, a chat or a word processor. The functions are pure.
+//! Normalizes text pasted from a web page, a chat or a word processor. The functions are pure.
 //!
-//! Two rules: typographic quotes around a word, and typographic dashes before it, mean the plain ones. Invisible characters at the
-//! edges of a word do not count, nor do those within it that only tell where a line may break.
+//! There are two rules. Typographic quotes around a word, and typographic dashes before it, become
+//! the ASCII ones. Invisible characters at the edges of a word are dropped, and so are line-break
+//! hints within it.
 //!
-//! Everything else within a word stays, since emoji and Persian need it. Between straight double quotes, all within them stays.
-//! Whoever wants another invisible character in a name writes it as an escape: `"\x{200b}x"`.
+//! Everything else within a word is kept, since emoji and Persian need it. Between straight double
+//! quotes, line-break hints are kept too. Any other invisible character in a name must be written
+//! as an escape: `"\x{200b}x"`.
 
 use std::ffi::OsString;
 
@@ -13,7 +15,7 @@ pub(crate) fn is_typographic_quote(c: char) -> bool {
     is_double(c) || is_single(c)
 }
 
-/// A hyphen, dash or minus that is not the plain one.
+/// A hyphen, dash or minus other than the ASCII one.
 pub(crate) fn is_typographic_dash(c: char) -> bool {
     matches!(
         c,
@@ -28,19 +30,20 @@ pub(crate) fn is_typographic_dash(c: char) -> bool {
     )
 }
 
-/// A character that changes the direction of the text after it.
+/// A bidirectional control character, which changes the direction of the text after it.
 pub(crate) fn is_turn(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// A character that nobody sees at the edge of a word. (Those that belong to the letter or emoji before them are none.)
+/// A character that is invisible at the edge of a word. Characters that modify the preceding letter
+/// or emoji do not count.
 pub(crate) fn is_invisible(c: char) -> bool {
     let is_format = matches!(c, '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'
         | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{feff}' | '\u{ffa0}' | '\u{fff9}'..='\u{fffb}');
     is_format || is_turn(c) || c.is_control() && !c.is_whitespace()
 }
 
-/// A character that only tells where a line may break. Web pages have them within long words.
+/// A line-break hint, such as a soft hyphen. Web pages put them within long words.
 pub(crate) fn is_break(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
@@ -50,13 +53,14 @@ pub(crate) fn is_blank(c: char) -> bool {
     c.is_whitespace() || is_invisible(c)
 }
 
-/// The line as it was meant. `is_edge` says which characters end a word.
+/// Normalizes a line. `is_edge` selects the characters that end a word.
 pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
     let mut mended = String::with_capacity(line.len());
     let mut rest = line.trim_start_matches(is_invisible);
-    // If nothing closes a single quote, nothing closes a later one. To look again each time would take quadratic time.
+    // If one single quote is unclosed, so are all later ones. Searching again each time would take
+    // quadratic time.
     let mut is_stray = false;
-    // Each round begins where a word may begin.
+    // Each iteration starts where a word may start.
     while let Some(first) = rest.chars().next() {
         let after = &rest[first.len_utf8()..];
         let string = match is_edge(first) || is_stray && is_single(first) {
@@ -89,18 +93,19 @@ pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
     mended
 }
 
-/// An argument of the program as it was meant. A shell takes away straight quotes only.
+/// Normalizes a command-line argument. The system's shell removes only straight quotes.
 pub(crate) fn argument(word: OsString) -> OsString {
     let Some(text) = word.to_str() else {
         return word;
     };
     let text = text.trim_matches(is_invisible);
-    // A command with straight quotes has names that stay as they are. The node mends the rest of it.
+    // In a command with straight quotes, the names must stay unchanged. The node normalizes the
+    // remainder.
     let text = match text.contains('"') {
         true => dashed(text),
         false => dashed(&text.replace(is_break, "")),
     };
-    // As people type it who know other programs.
+    // Accept a long option with a single dash, as other programs do.
     let is_long =
         |name: &str| name.len() > 1 && name.starts_with(|c: char| c.is_ascii_alphabetic());
     let text = match text.strip_prefix('-') {
@@ -118,7 +123,8 @@ pub(crate) fn argument(word: OsString) -> OsString {
     format!("{option}{value}").into()
 }
 
-/// The quotes of French text stand for Erlang's `<<` and `>>` if there are other quotes within them. So word processors write these.
+/// Maps guillemets to Erlang's `<<` and `>>` if they enclose other quotes. Word processors make
+/// that substitution.
 fn bracket(before: &str, c: char, after: &str) -> Option<&'static str> {
     let is_quote = |c: char| matches!(c, '"' | '\'') || is_typographic_quote(c);
     match c {
@@ -128,8 +134,8 @@ fn bracket(before: &str, c: char, after: &str) -> Option<&'static str> {
     }
 }
 
-/// Splits a text that begins with a quote: the straight quote that is meant, what it holds, and what comes after the closing one.
-/// None if the text begins with no quote, or nothing closes it.
+/// Splits a text that starts with a quote into the equivalent straight quote, the content, and the
+/// text after the closing quote. None if the text starts with no quote, or the quote is unclosed.
 fn quoted(text: &str, is_edge: fn(char) -> bool) -> Option<(&'static str, &str, &str)> {
     let open = text.chars().next()?;
     let content = &text[open.len_utf8()..];
@@ -153,7 +159,7 @@ fn quoted(text: &str, is_edge: fn(char) -> bool) -> Option<(&'static str, &str, 
             let content = &content[..at];
             let content = match open {
                 '"' | '\'' => content.trim_matches(is_invisible),
-                // French quotes have spaces within them.
+                // French quotes are padded with spaces on the inside.
                 _ => content.trim_matches(is_blank),
             };
             return Some((quote, content, after));
@@ -163,7 +169,8 @@ fn quoted(text: &str, is_edge: fn(char) -> bool) -> Option<(&'static str, &str, 
     None
 }
 
-/// The word with plain hyphens before a number or an option. A word processor makes one dash of the two before an option.
+/// Restores ASCII hyphens before a number or an option. A word processor turns the two hyphens of
+/// an option into one dash.
 fn dashed(word: &str) -> String {
     let bare = word.trim_start_matches(|c| c == '-' || is_typographic_dash(c));
     let dashes = &word[..word.len() - bare.len()];
@@ -256,7 +263,7 @@ mod tests {
     #[test]
     fn where_a_line_may_break_is_no_part_of_a_word() {
         assert_eq!(line("re\u{ad}ward “play\u{200b}er1”"), "reward \"player1\"");
-        // Who quotes a name like a program gets exactly this name.
+        // A name in straight quotes is taken literally.
         assert_eq!(line("\"play\u{ad}er1\""), "\"play\u{ad}er1\"");
     }
 

@@ -1,4 +1,5 @@
-//! Where the lines of a shell are carried out: in the node of this process, or in one that runs already.
+//! The target of a shell's commands: the node of this process, or a running node reached through
+//! its admin socket.
 
 use statekeeper::Node;
 use statekeeper::NodeName;
@@ -6,12 +7,12 @@ use statekeeper::door::{Answer, Attached, Question};
 
 use crate::{execute, render};
 
-/// The node that answers a shell.
+/// The node that executes a shell's commands.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
-    /// The node of this process. It ends with its shell.
+    /// The node of this process. It stops with its shell.
     Here(Node),
-    /// Another node, here or elsewhere, which the shell is attached to.
+    /// Another node, on this machine or another, to which the shell is attached.
     There(Attached),
 }
 
@@ -24,7 +25,7 @@ impl Place {
         }
     }
 
-    /// Has the node answer.
+    /// Sends a request to the node, and returns its reply.
     pub(crate) async fn ask(&self, question: Question) -> Answer {
         match self {
             Self::Here(node) => execute::answer(node.clone(), question).await,

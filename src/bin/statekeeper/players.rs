@@ -1,5 +1,5 @@
-//! The player, which is the program's only server type, and the `interface` to it: the functions that the Erlang original had
-//! in its module of that name. This uses only the library's public API.
+//! The player, which is the binary's only actor type, and its `interface`: the functions that the
+//! Erlang original had in its module of that name. Uses only the library's public API.
 
 use std::collections::BinaryHeap;
 use std::fmt;
@@ -15,7 +15,7 @@ use statekeeper::{
 };
 use tokio::sync::Mutex;
 
-/// The server type: every player is one server of it.
+/// The actor type: every player is one actor of it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Player;
 
@@ -24,24 +24,25 @@ pub(crate) struct Player;
 pub(crate) struct State {
     /// The sum of all its rewards.
     pub(crate) points: i64,
-    /// Whether nobody has rewarded this player yet. Such a player is in no backup.
+    /// Whether the player has never been rewarded. Such a player has no backup.
     #[serde(skip)]
     pub(crate) is_new: bool,
 }
 
-/// A call of a player.
+/// A call to a player.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Add that many points. The amount travels as it was typed, so that a bad amount reaches the player and crashes it there.
+    /// Add that many points. The amount is sent as typed, so that a bad amount reaches the player
+    /// and crashes it.
     Reward(
         #[serde(deserialize_with = "amount")] String,
         ReplyTo<Result<i64, Refused>>,
     ),
-    /// Tell the points; none if there is no such player.
+    /// Return the points; none if there is no such player.
     Points(ReplyTo<Option<i64>>),
 }
 
-/// Reads an amount. A client of HTTP sends it as a number.
+/// Deserializes an amount. An HTTP client sends it as a number.
 fn amount<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     struct Amount;
 
@@ -68,10 +69,10 @@ fn amount<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     from.deserialize_any(Amount)
 }
 
-/// Why a player does not take a reward. Its points did not change.
+/// Why a player rejects a reward. Its points are unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Refused {
-    /// The amount is a number, but too large a one.
+    /// The amount is a number, but too large.
     OutOfRange,
     /// The sum would be too large.
     Overflow {
@@ -133,10 +134,10 @@ impl GenServer for Player {
     }
 }
 
-/// How the report of a crash over an amount begins.
+/// The prefix of the crash reason for a bad amount.
 const BAD_AMOUNT: &str = "bad argument in an arithmetic expression: ";
 
-/// The points that a player had when it crashed over an amount. None if the error is another one.
+/// The points that a player had when a bad amount crashed it. None for any other error.
 pub(crate) fn points_at_bad_amount(error: &CallError) -> Option<i64> {
     let CallError::Crashed(crash) = error else {
         return None;
@@ -148,7 +149,7 @@ pub(crate) fn points_at_bad_amount(error: &CallError) -> Option<i64> {
 /// Adds the amount, or refuses it with the state unchanged.
 ///
 /// # Panics
-/// If the amount is no integer: let it crash, as `0 + a` does in Erlang.
+/// If the amount is not an integer: let it crash, as `0 + a` does in Erlang.
 fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
     let points = state.points;
     let amount = match amount.parse::<i64>() {
@@ -157,7 +158,7 @@ fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
             IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
                 return Err(Refused::OutOfRange);
             }
-            // `kind` may get further variants. Any text that is no integer is a bad argument.
+            // `kind` may gain variants. Any text that is not an integer is a bad argument.
             _ => panic!("{BAD_AMOUNT}{points} + {amount}"),
         },
     };
@@ -167,20 +168,21 @@ fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
     Ok(state.points)
 }
 
-/// Whether changes are answered only when they are on disk.
+/// Whether changes are durable calls, which reply only after the fsync.
 static IS_SURE: AtomicBool = AtomicBool::new(false);
 
-/// Sets for the whole process whether rewards and deletions are answered only when they are on disk.
+/// Sets for the whole process whether rewards and deletions are durable calls.
 pub(crate) fn set_sure(is_sure: bool) {
     IS_SURE.store(is_sure, Relaxed);
 }
 
-/// Whether rewards and deletions are answered only when they are on disk.
+/// Whether rewards and deletions are durable calls.
 pub(crate) fn is_sure() -> bool {
     IS_SURE.load(Relaxed)
 }
 
-/// Makes the handle of a player fit for a change: it gets the id, and is sure if changes must be.
+/// Prepares a player's handle for a change: sets the request id, and makes the call durable if
+/// configured.
 pub(crate) fn for_changes(
     mut player: Server<Player>,
     id: Option<impl Into<CallId>>,
@@ -194,8 +196,8 @@ pub(crate) fn for_changes(
     }
 }
 
-/// Adds to a player's points, wherever the player is, and creates it here if it does not exist. Returns the new total. A retry
-/// with the same id, also on another node, is not carried out twice.
+/// Adds to a player's points, wherever the player is, and creates it on this node if it does not
+/// exist. Returns the new total. A retry with the same id is deduplicated, also on another node.
 pub(crate) async fn reward_player(
     node: &Node,
     player: &str,
@@ -206,27 +208,28 @@ pub(crate) async fn reward_player(
     player.call(|to| Call::Reward(amount.to_owned(), to)).await
 }
 
-/// A player's points; none if there is no such player. This creates none.
+/// A player's points; none if there is no such player. Creates no player.
 pub(crate) async fn points(node: &Node, player: &str) -> Result<Option<i64>, CallError> {
-    // To ask where a name is costs less than to ask its player, if there is none.
+    // For a player that does not exist, a lookup is cheaper than a call.
     if whereis(node, player).await?.is_none() {
         return Ok(None);
     }
     node.server::<Player>(player).call(Call::Points).await
 }
 
-/// Names of players, sorted.
+/// A sorted page of player names.
 #[derive(Debug)]
 pub(crate) struct Names {
-    /// The first ones.
+    /// The names on this page.
     pub(crate) first: Vec<String>,
-    /// How many come after these.
+    /// How many names follow this page.
     pub(crate) more: usize,
     /// The missing nodes, if the names are incomplete.
     pub(crate) missing: Option<Vec<NodeName>>,
 }
 
-/// The players of the whole cluster whose names have this beginning, and come after that name: the first `most` of them.
+/// The first `most` players of the whole cluster whose names have the given prefix and sort after
+/// `after`.
 pub(crate) async fn players(
     node: &Node,
     beginning: &str,
@@ -264,7 +267,7 @@ pub(crate) async fn players(
     })
 }
 
-/// The players that live on this node, sorted by name.
+/// The players that are active on this node, sorted by name.
 pub(crate) async fn local_players(node: &Node) -> Result<Vec<LocalServer<State>>, CallError> {
     node.local::<Player>().await
 }
@@ -274,12 +277,13 @@ pub(crate) async fn whereis(node: &Node, player: &str) -> Result<Option<Whereis>
     node.whereis::<Player>(player).await
 }
 
-/// Deletes a player, wherever it is; false if there is no such player. A retry with the same id deletes no player that came later.
+/// Deletes a player, wherever it is; false if there is no such player. A retry with the same id
+/// does not delete a player that was created later.
 pub(crate) async fn delete(node: &Node, player: &str, id: Option<u128>) -> Result<bool, CallError> {
     for_changes(node.server(player), id).delete().await
 }
 
-/// Kills a player's actor if it lives on this node, to watch the restart; false if it does not.
+/// Kills a player's actor to demonstrate the restart. False if the player is not on this node.
 pub(crate) async fn kill(node: &Node, player: &str) -> Result<bool, CallError> {
     node.kill::<Player>(player).await
 }
@@ -332,7 +336,7 @@ mod tests {
     async fn to_read_a_player_that_was_just_deleted_creates_none() {
         let node = Node::builder("a").register(Player).solo().start().await;
         let node = node.unwrap();
-        // `points` has found the player, and somebody deletes it.
+        // Simulates a player that is deleted after `points` has found it.
         let gone = node.server::<Player>("p").call(Call::Points).await;
         assert_eq!(gone, Ok(None));
         assert_eq!(points(&node, "p").await, Ok(None));

@@ -1,7 +1,8 @@
-//! Renders the results of commands. The functions are pure.
+//! Formats the results of shell commands. The functions are pure.
 //!
-//! The lines are a contract with scripts: a result alone, an error as `error: …`, a crash as `** CRASH …`. An error is an
-//! `Err`, which scripts find on standard error. No line has control characters, whatever names the players have.
+//! The lines are a contract with scripts: a result alone, an error as `error: …`, a crash as
+//! `** CRASH …`. An error is an `Err`, which scripts receive on standard error. No line contains
+//! control characters, whatever the players' names.
 
 use statekeeper::NodeName;
 use statekeeper::door::Answer;
@@ -13,11 +14,11 @@ use crate::syntax::is_escaped;
 use crate::syntax::quoted;
 use crate::verb::Verb;
 
-/// How many columns a terminal has at least.
+/// The minimum width of a terminal, in columns.
 const WIDTH: usize = 80;
-/// How many columns the names of players get at most.
+/// The maximum width of the column of player names.
 const NAME_WIDTH: usize = 24;
-/// Stands for an empty list.
+/// The text for an empty list.
 const NONE: &str = "(none)";
 
 /// A failure, in one line.
@@ -25,7 +26,7 @@ pub(crate) fn error(error: &impl ToString) -> String {
     one_line(&format!("error: {}", error.to_string()))
 }
 
-/// So many servers, in words.
+/// A number of actors, with the noun.
 pub(crate) fn servers(count: u64) -> String {
     format!("{count} server{}", if count == 1 { "" } else { "s" })
 }
@@ -68,7 +69,7 @@ pub(crate) fn reward_error(
     change_error(failure, player, &line, id)
 }
 
-/// The same for a player that was to be deleted.
+/// The same for a deletion.
 pub(crate) fn delete_error(failure: &CallError, player: &str, id: Option<u128>) -> String {
     let line = format!("delete_player {}", quoted(player));
     change_error(failure, player, &line, id)
@@ -105,14 +106,14 @@ pub(crate) fn nodes(view: &ViewInfo, me: &NodeName) -> Vec<String> {
 /// The result of a leave.
 pub(crate) fn left(result: Result<(), Failure>) -> Result<String, String> {
     match result {
-        // A node alone has nobody to hand over to.
+        // A sole node has no peer to hand over to.
         Ok(()) | Err(Failure::NotMember) => Ok("left".to_owned()),
         Err(failure) => Err(error(&format!("not handed over: {failure}"))),
     }
 }
 
-/// `NAME POINTS` per player, with the name as it has to be typed. For people, in columns, and with the player's keepers and
-/// version.
+/// `NAME POINTS` per player, with the name as it must be typed. With `columns`, aligned and with
+/// the player's keepers and version.
 pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Vec<String> {
     if players.is_empty() {
         return vec![NONE.to_owned()];
@@ -129,7 +130,7 @@ pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Ve
         .collect();
     let width =
         |of: fn(&(String, String)) -> &str| cells.iter().map(|c| of(c).chars().count()).max();
-    // A longer name moves its own line only.
+    // A longer name misaligns only its own line.
     let names = width(|c| &c.0).unwrap_or(0).min(NAME_WIDTH);
     let points = width(|c| &c.1).unwrap_or(0);
     cells
@@ -142,7 +143,8 @@ pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Ve
         .collect()
 }
 
-/// One name per line, as it has to be typed; and if there are more, the line that shows them.
+/// One name per line, as it must be typed. If more follow, the last line has the command for the
+/// next page.
 pub(crate) fn players(found: &Names, beginning: &str) -> Vec<String> {
     let Some(last) = found.first.last() else {
         return vec![NONE.to_owned()];
@@ -165,7 +167,8 @@ pub(crate) fn players(found: &Names, beginning: &str) -> Vec<String> {
     lines
 }
 
-/// The lines of a list. If nodes are `missing`, they follow an error, so that no script takes them for all.
+/// The lines of a list. If nodes are `missing`, an error precedes the lines, so that no script
+/// takes the list as complete.
 pub(crate) fn listed(lines: Vec<String>, missing: Option<&[NodeName]>) -> Answer {
     let Some(missing) = missing else {
         return Ok(lines);
@@ -219,13 +222,13 @@ fn missing(player: &str) -> String {
     error(&format!("there is no player '{player}'"))
 }
 
-/// The lines of a text from elsewhere. None of them can control the terminal.
+/// Splits an external text into lines, escaped so that none can control the terminal.
 pub(crate) fn lines(text: &impl ToString) -> Vec<String> {
     text.to_string().lines().map(one_line).collect()
 }
 
-/// The answer to line `number`, for answers that come in any order. The mark of its last line differs from the others, and
-/// there is always a last line.
+/// Formats the result of input line `number`, for results that arrive out of order. There is always
+/// a last line, and it has a different mark.
 pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
     let lines = match answer {
         Ok(lines) if lines.is_empty() => vec![""],
@@ -240,7 +243,8 @@ pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
         .collect()
 }
 
-/// The counters that every node has, one `name: value` per line. Here the servers are called players.
+/// The counters that every node has, one `name: value` per line, with `actors` renamed to
+/// `players`.
 pub(crate) fn counters(of_node: Vec<String>) -> Vec<String> {
     let renamed = |line: String| match line.strip_prefix("actors: ") {
         Some(count) => format!("players: {count}"),
@@ -279,7 +283,7 @@ pub(crate) fn help_on(verb: Verb) -> Vec<String> {
     lines
 }
 
-/// A text in lines of [`WIDTH`], indented, and broken between words.
+/// Word-wraps a text to [`WIDTH`], and indents it.
 fn wrapped(text: &str) -> Vec<String> {
     const INDENT: &str = "        ";
     let mut lines = vec![INDENT.to_owned()];

@@ -1,4 +1,5 @@
-//! Notifies systemd of the state of a node that is a service with `Type=notify`. Without systemd, this does nothing.
+//! systemd notifications (readiness, status, watchdog) for a service with `Type=notify`. Without
+//! systemd, this does nothing.
 
 use std::sync::OnceLock;
 use std::sync::mpsc::{Sender, channel};
@@ -17,11 +18,13 @@ enum News {
     Stopping,
 }
 
-/// The channel to the thread that notifies systemd. systemd may not listen, so no other thread waits for it.
+/// The channel to the thread that notifies systemd. systemd may not be reading, so no other thread
+/// blocks on it.
 static TELLER: OnceLock<Sender<News>> = OnceLock::new();
 
-/// Tells systemd that the node is ready, and from now on its status. Ready means that the node is in its cluster, or waits
-/// for others, not that it serves: the first of three nodes cannot serve before the others are started.
+/// Notifies systemd that the node is ready, and of its status from now on. Ready means that the
+/// node is in its cluster or waits for others, not that it serves: the first of three nodes cannot
+/// serve before the others are started.
 pub(crate) fn ready(node: &Node) {
     if std::env::var_os("NOTIFY_SOCKET").is_none_or(|socket| socket.is_empty()) {
         return;
@@ -55,8 +58,8 @@ pub(crate) fn ready(node: &Node) {
     });
 }
 
-/// Tells systemd's watchdog that the node lives, several times within its `patience`. If the inside of the node hangs, we hang as well,
-/// and systemd starts the node again.
+/// Pings systemd's watchdog several times within its timeout, `patience`. If the node hangs
+/// internally, this task hangs too, and systemd restarts the node.
 async fn keep_alive(node: Node, patience: Duration) {
     let mut beats = interval((patience / 3).max(Duration::from_millis(1)));
     loop {
@@ -66,7 +69,7 @@ async fn keep_alive(node: Node, patience: Duration) {
     }
 }
 
-/// Tells systemd that the node is about to leave, which may take some seconds.
+/// Notifies systemd that the node is about to leave, which may take some seconds.
 pub(crate) fn stopping() {
     tell(News::Stopping);
 }
@@ -78,7 +81,7 @@ fn tell(news: News) {
     }
 }
 
-/// The view in one line, without the numbers that only nodes need.
+/// The view in one line, without the cluster id and the epoch.
 fn status(view: &ViewInfo) -> String {
     let text = view.to_string();
     let lines = text.lines();

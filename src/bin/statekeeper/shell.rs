@@ -1,9 +1,9 @@
-//! The shell: reads commands, has the node carry them out, and prints the answers.
+//! The shell (REPL): reads commands, executes them on the node, and prints the results.
 //!
 //! ```text
 //!   terminal ── Editor (a thread) ──┐
-//!                                   ├─► run ── Place ──► standard output; from scripts, errors to standard error
-//!   anything else ── Lines (thread)─┘
+//!                                   ├─► run ── the node ──► standard output
+//!   anything else ── lines (thread)─┘                       (errors of scripts: standard error)
 //! ```
 
 use std::fs::{self, File};
@@ -31,29 +31,29 @@ use crate::transfer;
 /// The text for a user who has stopped waiting for an answer.
 const GIVEN_UP: &str =
     "no longer waited for: the outcome is unknown; 'whereis' and 'local_players' tell more";
-/// How many lines are carried out side by side.
+/// The concurrency limit of `--concurrent`.
 const AT_ONCE_MAX: usize = 64;
 
 /// How the shell ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ended {
-    /// Whether a command asked for the end, and expects an answer.
+    /// Whether a command asked for the exit, and expects a result.
     pub(crate) asked: bool,
-    /// Whether the command was `leave`: nobody will start this node again.
+    /// Whether the command was `leave`: this node will not be restarted.
     pub(crate) for_good: bool,
     /// Whether a line of a script failed, or an answer could not be written.
     pub(crate) failed: bool,
 }
 
 impl Ended {
-    /// The input is at its end, a signal came, the node has stopped, or nobody reads the answers.
+    /// The input has ended, a signal arrived, the node has stopped, or the output is closed.
     pub(crate) const SILENT: Self = Self {
         asked: false,
         for_good: false,
         failed: false,
     };
 
-    /// The same, at the end of this command.
+    /// This result, for a shell that the command `last` ended.
     const fn after(self, last: Last) -> Self {
         Self {
             asked: true,
@@ -85,9 +85,10 @@ enum Last {
     Leave,
 }
 
-/// Whether nobody can type anything. Standard input is /dev/null, which Rust also opens in place of a closed one; or the node
-/// was started in the background of a terminal. Such a node does not take the terminal later either, when its job is brought to
-/// the foreground: whoever did that wants to see it, or to end it with Ctrl-C. `start.sh` has the same rules.
+/// Whether the process has no interactive input: standard input is /dev/null, which Rust also opens
+/// in place of a closed one, or the node was started in the background of a terminal. Such a node
+/// does not take the terminal when it is brought to the foreground either: the user then wants to
+/// watch it, or to stop it with Ctrl-C. `start.sh` has the same rules.
 pub(crate) fn is_unattended() -> bool {
     if io::stdin().is_terminal() {
         return job::is_in_background();
@@ -98,8 +99,8 @@ pub(crate) fn is_unattended() -> bool {
     matches!((input, null), (Ok(input), Ok(null)) if input.rdev() != 0 && input.rdev() == null.rdev())
 }
 
-/// Runs the shell until a command, a signal or the end of the input ends it, or the node has stopped by itself. Without a
-/// terminal, the input is a script, and `concurrent` runs its lines side by side.
+/// Runs the shell until a command, a signal or the end of the input ends it, or the node stops by
+/// itself. Without a terminal, the input is a script, and `concurrent` runs its lines concurrently.
 ///
 /// # Errors
 /// If the terminal cannot be used.
@@ -139,9 +140,9 @@ pub(crate) async fn run(
     Ok(ended)
 }
 
-/// Carries out one line, as from a script. Returns whether that failed.
+/// Executes one line, as in a script. Returns whether it failed.
 pub(crate) async fn run_one(place: &Place, line: &str) -> bool {
-    // An export must remove what it has begun. Any other command just ends with the process.
+    // An export must remove its partial file. Any other command just ends with the process.
     let is_export = matches!(parse(line), Ok(Some(Command::Export { .. })));
     let signal = async {
         match is_export.then(Signals::new) {
@@ -167,7 +168,7 @@ pub(crate) fn print(lines: &[String]) -> io::Result<()> {
     out.flush()
 }
 
-/// Writes an answer for a program: results to standard output, errors to standard error.
+/// Writes a result for a script: output to standard output, errors to standard error.
 pub(crate) fn tell(answer: &Answer) -> io::Result<()> {
     match answer {
         Ok(lines) => print(lines),
@@ -178,13 +179,13 @@ pub(crate) fn tell(answer: &Answer) -> io::Result<()> {
     }
 }
 
-/// Writes an error to standard error. If nobody reads that, the exit code still tells.
+/// Writes an error to standard error. If that fails, the exit code still signals the error.
 pub(crate) fn complain(why: &str) {
     let _ = writeln!(io::stderr(), "{why}");
 }
 
-/// Whether a failed write is a failure of the shell, which is then reported. It is none if the reader has closed the pipe, as
-/// `head` does.
+/// Whether a write error is a failure of the shell, and if so reports it. A pipe closed by the
+/// reader, as by `head`, is not a failure.
 fn is_failure(error: &io::Error) -> bool {
     let missed = error.kind() != io::ErrorKind::BrokenPipe;
     if missed {
@@ -194,7 +195,7 @@ fn is_failure(error: &io::Error) -> bool {
     missed
 }
 
-/// Carries out the lines of a script, one after the other. An error says which line failed.
+/// Executes the lines of a script sequentially. An error names the line that failed.
 async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
     let mut inputs = lines();
     let mut ended = Ended::SILENT;
@@ -217,7 +218,7 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
             Input::Cancelled { .. } => continue,
             Input::End => return ended,
         };
-        // At the end, since programs know errors by how they begin.
+        // The number goes at the end, since scripts recognize errors by their prefix.
         let answer = answer.map_err(|error| format!("{error} (line {number})"));
         ended.failed |= answer.is_err();
         if let Err(error) = tell(&answer) {
@@ -230,8 +231,8 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
     }
 }
 
-/// Like [`run_lines`], but a line does not wait for the answers to earlier lines, and errors are answers as well. At the end,
-/// this waits for the lines that are still being carried out.
+/// Like [`run_lines`], but pipelined: a line does not wait for earlier lines, and errors are
+/// printed like results. At the end of the input, waits for the lines still in flight.
 async fn run_side_by_side(place: &Place, signals: &mut Signals) -> Ended {
     let mut inputs = lines();
     let mut under_way = FuturesUnordered::new();
@@ -278,7 +279,7 @@ async fn run_editor(place: &Place, editor: &mut Editor, signals: &mut Signals) -
         let input = tokio::select! {
             input = editor.answer() => input,
             signal = signals.any() => match signal {
-                // This comes only if the editor could not take over the terminal.
+                // This arrives only if the editor could not take over the terminal.
                 Received::Interrupt => Input::Cancelled { empty: true },
                 Received::Terminate | Received::Hangup => return Ended::SILENT,
             },
@@ -313,7 +314,7 @@ async fn run_editor(place: &Place, editor: &mut Editor, signals: &mut Signals) -
                     Received::Interrupt | Received::Terminate | Received::Hangup => return Ended::SILENT,
                 },
             };
-            // For a person, results and errors go to the same place.
+            // In an interactive shell, results and errors both go to standard output.
             let printed = print(&outcome.answer.unwrap_or_else(|error| vec![error]));
             if let Some(last) = outcome.last {
                 return Ended::SILENT.after(last);
@@ -325,12 +326,14 @@ async fn run_editor(place: &Place, editor: &mut Editor, signals: &mut Signals) -
     }
 }
 
-/// Tells the user that the shell no longer waits for the answer. Starts a new line first, since the terminal has printed `^C`.
+/// Reports that the shell has stopped waiting for the result. Starts a new line first, since the
+/// terminal has printed `^C`.
 fn given_up() -> io::Result<()> {
     print(&[String::new(), render::error(&GIVEN_UP)])
 }
 
-/// Has the node carry out a line. `quit` and `leave` also end the shell; the node of this process leaves after that.
+/// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process
+/// leaves after that.
 async fn outcome(place: &Place, line: &str, typed: Typed) -> Outcome {
     let person = typed == Typed::ByPerson;
     let command = parse(line);
@@ -343,7 +346,7 @@ async fn outcome(place: &Place, line: &str, typed: Typed) -> Outcome {
         let answer = Ok(Vec::new());
         return Outcome { answer, last };
     }
-    // The node may belong to another program, whose commands know no byte-order mark.
+    // The node may belong to another application, whose parser does not skip a byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = place.ask(Question::Run { line, person }).await;
     // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to know the option.

@@ -1,8 +1,9 @@
-//! The signals that the program heeds.
+//! Signal handling for graceful shutdown: SIGINT, SIGTERM and SIGHUP.
 //!
-//! One wish to end often arrives as several signals. A terminal that closes sends SIGHUP to the shell, which passes it on, and to
-//! the job in the foreground. systemd sends SIGTERM, and SIGHUP right after it. A wrapper passes on a Ctrl-C that the terminal has
-//! sent to both. So the first signal decides that the node leaves, and those that come with it change nothing.
+//! One shutdown request often arrives as several signals. A closing terminal sends SIGHUP both to
+//! the shell, which forwards it, and to the foreground job. systemd sends SIGTERM, and SIGHUP right
+//! after it. A wrapper forwards a Ctrl-C that the terminal has sent to both processes. So the first
+//! signal makes the node leave, and those that accompany it are ignored.
 
 use std::future::pending;
 use std::io;
@@ -13,13 +14,14 @@ use tokio::time::Instant;
 
 use crate::job;
 
-/// Shells report a process that a signal ended with this exit code plus the signal's number.
+/// Shells report a process killed by a signal with this exit code plus the signal's number.
 const KILLED: i32 = 128;
-/// Signals of one kind that come within this time are one wish. The last of them may come late, since the machine may be busy.
+/// The debounce window: signals of one kind within it count as one request. The last one may be
+/// late on a busy machine.
 const ONE_WISH: Duration = Duration::from_secs(1);
 
-/// Receives SIGINT, SIGTERM and SIGHUP, which do not end the process as long as this exists. A SIGINT or SIGHUP that the process
-/// was started to ignore stays ignored.
+/// Receives SIGINT, SIGTERM and SIGHUP, which do not kill the process while this exists. A SIGINT
+/// or SIGHUP that was ignored at startup stays ignored.
 #[derive(Debug)]
 pub(crate) struct Signals {
     interrupt: Option<Signal>,
@@ -40,7 +42,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next signal. Can be cancelled and called again.
+    /// Waits for the next signal. Cancel safe.
     pub(crate) async fn any(&mut self) -> Received {
         let received = tokio::select! {
             () = next(&mut self.interrupt) => Received::Interrupt,
@@ -51,8 +53,8 @@ impl Signals {
         received
     }
 
-    /// While the node leaves: waits until somebody does not want to wait for that. This takes a second Ctrl-C, or a second
-    /// SIGTERM, some time after the first one. A terminal that is gone is no reason to hurry.
+    /// During a graceful shutdown: waits for a request to exit at once. That is a second Ctrl-C or
+    /// a second SIGTERM, some time after the first. SIGHUP never forces an exit.
     pub(crate) async fn impatience(&mut self) -> Received {
         let mut firsts: Vec<(Received, Instant)> = self.last.into_iter().collect();
         loop {
@@ -67,7 +69,7 @@ impl Signals {
         }
     }
 
-    /// Forgets each SIGINT so far: it did not ask for the end of the process.
+    /// Discards each SIGINT so far, because it was not a shutdown request.
     pub(crate) fn forget_interrupts(&mut self) -> io::Result<()> {
         if self.interrupt.is_some() {
             self.interrupt = Some(signal(SignalKind::interrupt())?);
@@ -95,16 +97,16 @@ async fn next(signal: &mut Option<Signal>) {
 /// A received signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Received {
-    /// Somebody pressed Ctrl-C (and the line editor did not take it), or sent that signal.
+    /// SIGINT: a Ctrl-C that the line editor did not handle, or a signal sent directly.
     Interrupt,
-    /// Somebody wants the process to end.
+    /// SIGTERM: a request to shut down.
     Terminate,
-    /// The terminal is gone.
+    /// SIGHUP: the terminal is gone.
     Hangup,
 }
 
 impl Received {
-    /// The exit code of a process that ends at once because of it.
+    /// The exit code of a process that exits at once on this signal.
     pub(crate) fn code(self) -> i32 {
         let kind = match self {
             Self::Interrupt => SignalKind::interrupt(),

@@ -1,4 +1,5 @@
-//! Splits a line into words, in the shell's own syntax and in Erlang's. Pure.
+//! The shell's tokenizer: splits a line into words, in the shell's own syntax and in Erlang's, and
+//! quotes names. The functions are pure.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -10,14 +11,14 @@ use crate::pasted::{
 /// One word of a line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Word {
-    /// The text that it stands for, without quotes.
+    /// The word's value, without quotes.
     pub(crate) text: String,
     /// The word as it was typed, for an argument that must arrive unchanged. It differs from `text` only in Erlang's syntax,
     /// where `"5"` is a string and `5` a number. In the shell's own syntax, quotes only hold a word together.
     pub(crate) typed: String,
     /// Whether it was typed without quotes, in the shell's own syntax.
     pub(crate) bare: bool,
-    /// Whether it stands for one text. In Erlang's syntax, `"a"x` and `a”` do not.
+    /// Whether the word is a single well-formed value. In Erlang's syntax, `"a"x` and `a”` are not.
     pub(crate) whole: bool,
 }
 
@@ -27,7 +28,7 @@ impl Word {
         self.bare && looks_erlang(&self.text)
     }
 
-    /// Whether it has one typographic quote without the other.
+    /// Whether the word has an unmatched typographic quote.
     pub(crate) fn has_stray_quote(&self) -> bool {
         self.bare && has_stray_quote(&self.text)
     }
@@ -63,7 +64,7 @@ fn without_prompt(line: &str) -> &str {
     }
 }
 
-/// The word as it has to be typed in the shell's own syntax to mean `name`.
+/// Quotes and escapes `name` as needed for the shell's own syntax.
 pub(crate) fn quoted(name: &str) -> String {
     let plain = !name.is_empty()
         && !looks_erlang(name)
@@ -76,7 +77,7 @@ pub(crate) fn quoted(name: &str) -> String {
     if plain {
         return name.to_owned();
     }
-    // At the edges, only an escape keeps what nobody sees.
+    // At the edges, an invisible character survives parsing only as an escape.
     let seen = name.trim_start_matches(is_invisible);
     let begin = name.len() - seen.len();
     let end = begin + seen.trim_end_matches(is_invisible).len();
@@ -97,12 +98,13 @@ pub(crate) fn quoted(name: &str) -> String {
     quoted
 }
 
-/// Whether nobody could see this character in a name, or it would not be read as it is.
+/// Whether this character must be escaped in a name: it is invisible, or would not be read back
+/// unchanged.
 pub(crate) fn is_escaped(c: char) -> bool {
     c.is_control() || is_turn(c) || is_break(c)
 }
 
-/// Whether a word has one typographic quote without the other.
+/// Whether a word has an unmatched typographic quote.
 fn has_stray_quote(word: &str) -> bool {
     word.starts_with(is_typographic_quote) || word.ends_with(is_typographic_quote)
 }
@@ -131,7 +133,7 @@ fn plain(text: &str, bare: bool) -> Word {
     }
 }
 
-/// Words between spaces, up to a comment.
+/// Splits the shell's own syntax at whitespace, up to a comment.
 fn own(line: &str) -> Result<Vec<Word>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -157,7 +159,7 @@ fn own(line: &str) -> Result<Vec<Word>, String> {
     Ok(words)
 }
 
-/// The rest of a string up to its closing quote, with Erlang's escapes.
+/// Parses a string from after its opening quote to its closing quote, with Erlang's escapes.
 fn string(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, String> {
     let mut text = String::new();
     loop {
@@ -261,7 +263,8 @@ fn copy_quoted(chars: &mut Chars<'_>, quote: char, into: &mut String) -> Result<
     }
 }
 
-/// Reads one argument: the text in a binary, a string or a quoted atom, and any other term as it is.
+/// Parses one argument: the text in a binary, a string or a quoted atom, and any other term as it
+/// is.
 fn term(typed: &str) -> Result<Word, String> {
     if typed.is_empty() {
         return Err("an argument is empty: write <<\"\">> for an empty name".to_owned());
@@ -288,7 +291,8 @@ fn term(typed: &str) -> Result<Word, String> {
     })
 }
 
-/// The text of a term that is one string or quoted atom. Any other term stays as it is. Also tells whether the term is whole.
+/// The text of a term that is one string or quoted atom. Any other term stays as it is. Also
+/// returns whether the term is a single well-formed value.
 fn unquoted(term: &str) -> Result<(String, bool), String> {
     let Some(quote) = term.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
         return Ok((term.to_owned(), !has_stray_quote(term)));
@@ -301,7 +305,7 @@ fn unquoted(term: &str) -> Result<(String, bool), String> {
     })
 }
 
-/// A word as one types it into the shell of the system.
+/// Quotes a word for the system's shell.
 pub(crate) fn for_sh(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@,=+".contains(c);
     match !word.is_empty() && word.chars().all(is_plain) {

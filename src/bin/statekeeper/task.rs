@@ -1,4 +1,4 @@
-//! What the program does without starting a node: `help`, `status`, `completions`, `replay`, `--export-stores`.
+//! Subcommands that start no node: `help`, `status`, `completions`, `replay`, `--export-stores`.
 
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,10 +17,10 @@ use crate::shell::complain;
 use crate::verb::Verb;
 use crate::{render, shell, transfer, usage};
 
-/// How long a node may take to tell its status.
+/// The timeout for a node to report its status.
 const STATUS_MAX: Duration = Duration::from_secs(6);
 
-/// Carries out a task. `data` is the folder in which nodes find each other.
+/// Runs a subcommand. `data` is the data directory, through which nodes find each other.
 pub(crate) fn run(task: &Task, data: Option<&Path>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -46,7 +46,7 @@ pub(crate) fn run(task: &Task, data: Option<&Path>) -> ExitCode {
         }
         Task::Replay { file } => {
             let replayed = AssertUnwindSafe(|| runtime.block_on(testing::replay(&Player, file)));
-            // The panic has said what happened, and where.
+            // The panic message has already shown the cause and its location.
             match catch_unwind(replayed) {
                 Ok(Ok(())) => {
                     let _ = shell::print(&["no crash: the player has answered".to_owned()]);
@@ -87,7 +87,8 @@ fn help(command: Option<&str>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Tells in one line for each node whether it serves: that node, or all that run here.
+/// Prints one line per node on whether it serves: for the named node, or for all that run on this
+/// machine.
 async fn status(node: Option<&str>, data: Option<&Path>) -> ExitCode {
     let found = match node {
         Some(name) => Attached::find(name, data).await.map(|node| vec![node]),
@@ -113,13 +114,14 @@ async fn status(node: Option<&str>, data: Option<&Path>) -> ExitCode {
     }
 }
 
-/// Whether a node in that state answers. It does so also after a loss that nobody has accepted yet.
+/// Whether a node in that state serves. It also does after a possible loss that no operator has
+/// accepted yet.
 fn serves(state: &str) -> bool {
     let more = state.strip_prefix("serving");
     more.is_some_and(|more| more.is_empty() || more.starts_with("; POSSIBLE LOSS"))
 }
 
-/// What the node says about its state, in one line.
+/// Asks the node for its state, and returns it in one line.
 async fn told(node: &Attached) -> String {
     let question = Question::Run {
         line: "view".to_owned(),
@@ -132,7 +134,8 @@ async fn told(node: &Attached) -> String {
     }
 }
 
-/// The state in the answer to `view`, and what comes after it. A program that answers `view` in its own way may tell none.
+/// Extracts the state, and the lines after it, from the output of `view`. An application with its
+/// own `view` command may report no state.
 fn state(view: &Answer) -> String {
     let lines = match view {
         Ok(lines) => lines,

@@ -1,14 +1,15 @@
-//! The texts about the program's arguments. They name the program as the user has called it, so that he can type what they advise.
+//! Usage texts and examples for `--help` and argument errors. They name the binary as the user
+//! invoked it, so that their advice can be typed as is.
 
 use clap::error::{ContextKind, ErrorKind};
 
 /// The exit code for bad arguments, as in the Erlang original (EX_DATAERR of sysexits.h).
 pub(crate) const BAD_ARGUMENTS: u8 = 65;
 
-/// Set by `start.sh`: how the user called it. Advice must name what can be typed.
+/// The variable in which `start.sh` passes the name by which it was invoked.
 const PROGRAM: &str = "STATEKEEPER_PROGRAM";
 
-/// The ways to call the program.
+/// The ways to invoke the binary.
 pub(crate) const USAGES: [&str; 8] = [
     "NODE_NAME [OPTIONS]",
     "--cluster N [OPTIONS]",
@@ -23,7 +24,7 @@ pub(crate) const USAGES: [&str; 8] = [
 /// The option that `start.sh` itself takes.
 const BUILD: &str = "--build";
 
-/// Examples, with `{}` for the program.
+/// Examples, with `{}` for the binary.
 const EXAMPLES: [(&str, &str); 11] = [
     ("{} --cluster 3", "three nodes on this machine, and a shell"),
     ("{} app_node1", "one node; then, in another terminal:"),
@@ -67,21 +68,21 @@ The shell's commands: type 'help' in it. RUST_LOG refines --log, for example RUS
 A node that is called like one of the commands above needs its host: help@HOST.
 Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command of a script failed; 65 bad arguments.";
 
-/// The program as the user has called it.
+/// The binary's name as the user invoked it.
 pub(crate) fn program() -> String {
     let own = || std::env::args().next().filter(|name| !name.is_empty());
     let program = script().or_else(own);
     program.unwrap_or_else(|| "statekeeper".to_owned())
 }
 
-/// The last part of [`program`].
+/// The last path component of [`program`].
 pub(crate) fn short_program() -> String {
     let program = program();
     let name = program.rsplit('/').next();
     name.unwrap_or_default().to_owned()
 }
 
-/// `start.sh`, if that has started this program.
+/// The name of `start.sh`, if that started the binary.
 fn script() -> Option<String> {
     let script = std::env::var(PROGRAM).ok();
     script.filter(|name| !name.is_empty())
@@ -101,7 +102,7 @@ pub(crate) fn notes() -> String {
     format!("Examples:\n{}\n\n{NOTES}", examples())
 }
 
-/// The examples, with what they do in a column of its own.
+/// The examples, with their descriptions in an aligned column.
 fn examples() -> String {
     let program = program();
     let build = script().map(|script| {
@@ -124,7 +125,8 @@ fn examples() -> String {
 /// The text for bad arguments: clap's own, and always the usage.
 pub(crate) fn complaint(mut error: clap::Error) -> String {
     if error.kind() == ErrorKind::UnknownArgument {
-        // How to pass a name that begins like an option: there is no such name. What is spelled alike stays.
+        // Drop clap's tip on passing a value that starts like an option: no name does. Suggestions
+        // of similar options stay.
         error.remove(ContextKind::Suggested);
     }
     let text = error.to_string();

@@ -1,4 +1,5 @@
-//! Reads the values of options. An error says what to give instead.
+//! Parsers for option values: delays, addresses, numbers and sizes. An error says what to give
+//! instead.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -53,7 +54,8 @@ pub(crate) fn number<N: TryFrom<u64>>(text: &str, range: RangeInclusive<u64>) ->
         })
 }
 
-/// Reads a size of `least_mib` or more, such as `512MiB`, `20 GB` or a number of bytes. A letter alone counts as in systemd and Docker.
+/// Parses a size of at least `least_mib`, such as `512MiB`, `20 GB` or a number of bytes. A single
+/// letter is a binary unit, as in systemd and Docker.
 pub(crate) fn bytes<N: TryFrom<u64>>(text: &str, least_mib: u64) -> Result<N, String> {
     let digits = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
     let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {

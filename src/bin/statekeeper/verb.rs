@@ -1,4 +1,5 @@
-//! The names of the shell's commands, what `help` says about each, and which one a wrong name means.
+//! The names of the shell's commands, their `help` texts, and "did you mean" suggestions for
+//! unknown names.
 
 /// The names of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -311,7 +312,7 @@ impl Verb {
         }
     }
 
-    /// Whether the command changes nothing: no player, no cluster, and not the shell either.
+    /// Whether the command is read-only: it changes no player, nor the cluster, nor the shell.
     pub(crate) const fn only_looks(self) -> bool {
         match self {
             Self::Nodes
@@ -354,7 +355,7 @@ impl Verb {
     }
 }
 
-/// Words that people type in place of a command that only looks.
+/// Synonyms that users type for read-only commands.
 const OTHER_WORDS: [(Verb, &[&str]); 6] = [
     (
         Verb::Players,
@@ -391,11 +392,12 @@ const OTHER_WORDS: [(Verb, &[&str]); 6] = [
     (Verb::Help, &["man", "commands", "usage"]),
 ];
 
-/// The command that was probably meant by `name`. It is never one that changes something: a guess is typed without much thought.
+/// The command that was probably meant by `name`. It is always read-only, because users accept a
+/// suggestion without much thought.
 pub(crate) fn guess(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase();
     let (module, own) = name.rsplit_once(':').unwrap_or(("interface", &name));
-    // Erlang's own functions are no misspelt commands of ours.
+    // Functions of other Erlang modules are not misspelt commands.
     if !matches!(module, "interface" | "net_kernel" | "net_adm" | "erlang") {
         return None;
     }
@@ -405,7 +407,7 @@ pub(crate) fn guess(name: &str) -> Option<&'static str> {
         .map(|verb| verb.entry().name)
 }
 
-/// The command that is spelled most like `own`, if any is near.
+/// The command with the smallest edit distance to `own`, if any is close.
 fn nearest(own: &str) -> Option<Verb> {
     /// No command is that long; the distance takes quadratic time.
     const LENGTH_MAX: usize = 40;
@@ -417,7 +419,7 @@ fn nearest(own: &str) -> Option<Verb> {
     names
         .map(|(verb, known)| {
             let whole = strsim::damerau_levenshtein(own, known);
-            // A name of which only the beginning was typed counts as one more mistake.
+            // A prefix of a name counts as one more edit.
             let begun: String = known.chars().take(own.chars().count()).collect();
             let beginning = 1 + strsim::damerau_levenshtein(own, &begun);
             let is_beginning = own.len() >= 4 || own.len() >= 2 && known.starts_with(own);
@@ -441,7 +443,7 @@ mod tests {
     fn a_guess_never_changes_anything() {
         for verb in Verb::ALL.into_iter().filter(|verb| !verb.only_looks()) {
             let name = verb.entry().name;
-            // Every beginning, and each way to forget a letter.
+            // Every prefix, and every omission of one letter.
             for at in 0..name.len() {
                 for typed in [
                     name[..at].to_owned(),

@@ -1,4 +1,5 @@
-//! Opens the door for HTTP, and tells how to get in. `http` answers the requests.
+//! Starts the listener of the HTTP API, with or without TLS, and prints how to connect. `http`
+//! handles the requests.
 
 mod connections;
 pub(crate) mod options;
@@ -21,13 +22,14 @@ use crate::http::{Http, Switches, Token};
 use crate::players::{self, Player};
 use crate::syntax::for_sh;
 
-/// Where `--cluster` listens, if no other program does.
+/// The HTTP port of `--cluster`, if it is free.
 const CLUSTER_PORT: u16 = 21580;
 
-/// The token in the data directory.
+/// The token's file in the data directory.
 const TOKEN_FILE: &str = "http-token";
 
-/// A door that listens, and does not answer yet. So a wrong option ends the program before its node joins a cluster.
+/// A listener that is bound but does not serve yet. Binding early makes a wrong option fail before
+/// the node joins a cluster.
 pub(crate) struct Door {
     options: Options,
     listener: TcpListener,
@@ -37,7 +39,7 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    /// Listens as the options say. None if they want no door.
+    /// Binds the listener. None if the options enable no HTTP API.
     pub(crate) async fn listen(options: &Options, is_cluster: bool) -> Result<Option<Self>> {
         if options.is_off {
             return Ok(None);
@@ -84,7 +86,7 @@ impl Door {
         }))
     }
 
-    /// Answers requests until the process ends. Returns the lines that say how to get in.
+    /// Serves requests until the process exits. Returns the lines that explain how to connect.
     pub(crate) fn open(
         self,
         node: &Node,
@@ -101,7 +103,7 @@ impl Door {
             "{scheme}://{}",
             reachable(self.listener.local_addr()?, node)
         );
-        // The token of a whole cluster does not belong in a log, and its operator has it.
+        // A cluster-wide token must not be logged, and the operator already has it.
         let (in_url, in_line) = match &self.options.token_file {
             Some(file) => (
                 "TOKEN".to_owned(),
@@ -168,7 +170,8 @@ fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor> {
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-/// The text of these errors would show lines of the file as numbers.
+/// Describes a PEM error. The default text of these variants would print lines of the file as
+/// numbers.
 fn flaw(error: &pem::Error) -> String {
     match error {
         pem::Error::MissingSectionEnd { .. } | pem::Error::IllegalSectionStart { .. } => {

@@ -1,17 +1,17 @@
-//! What will happen when, in virtual time. All times are milliseconds since 1970.
+//! The simulator's event queue, ordered by virtual time. All times are milliseconds since 1970.
 
 use std::collections::BTreeMap;
 
 /// When each run begins: on 2030-01-01 at midnight, UTC.
 pub(crate) const BEGIN_MS: u64 = 1_893_456_000_000;
 
-/// Events by their time. Those of one time keep their order.
+/// Events ordered by time. Simultaneous events keep their insertion order.
 pub(super) struct Agenda<E> {
     events: BTreeMap<Entry, E>,
     added: u64,
 }
 
-/// The place of an event in its agenda.
+/// The key of an event in its queue: its time and a sequence number.
 pub(super) type Entry = (u64, u64);
 
 impl<E> Agenda<E> {
@@ -32,7 +32,7 @@ impl<E> Agenda<E> {
         self.events.remove(&entry);
     }
 
-    /// Removes the next events as long as they no longer matter.
+    /// Drops events from the front of the queue while they are void.
     pub(super) fn skip(&mut self, is_void: impl Fn(&E) -> bool) {
         while let Some(first) = self.events.first_entry().filter(|it| is_void(it.get())) {
             first.remove();
@@ -43,7 +43,7 @@ impl<E> Agenda<E> {
         self.events.first_key_value().map(|((at_ms, _), _)| *at_ms)
     }
 
-    /// Takes the next event, if its time has come.
+    /// Takes the next event if it is due.
     pub(super) fn take(&mut self, now_ms: u64) -> Option<E> {
         let first = self.events.first_entry()?;
         (first.key().0 <= now_ms).then(|| first.remove())

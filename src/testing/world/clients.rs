@@ -1,4 +1,4 @@
-//! Who waits for the parts: the open calls with their deadlines, and the followers of changes.
+//! The simulator's pending requests with their deadlines, and the subscribers to changes of actors.
 
 use std::collections::BTreeMap;
 
@@ -14,23 +14,24 @@ use crate::protocol::types::{Key, NodeId};
 use super::agenda::{Agenda, Entry};
 use super::port::{PATIENCE_MS, Place, Reply};
 
-/// Who gets the outcome of a request.
+/// The recipient of a request's outcome.
 pub(super) enum Client {
-    /// The handler at that place, or the test.
+    /// The handler of that actor, or the test.
     Caller(Option<Place>, Reply),
-    /// A handler that looks for a circle, or waits for a backup. No fault aims at it, and the story leaves it out.
+    /// A handler that probes for a deadlock, or waits for a backup. It is exempt from faults, and
+    /// is not traced.
     Silent(Reply),
-    /// The followers of the server.
+    /// The followers of the actor.
     Followers,
-    /// Nobody: the test has cast the call.
+    /// No recipient: the test has cast the call.
     CastOfTest,
-    /// Nobody: a server has cast the call, or a timer rings.
+    /// No recipient: an actor has cast the call, or a timer fires.
     Cast,
 }
 
-/// A request that has no answer yet.
+/// A pending request.
 pub(super) struct Open {
-    /// The node that was asked.
+    /// The node that received the request.
     pub(super) node: NodeId,
     pub(super) key: Key,
     pub(super) client: Client,
@@ -38,7 +39,7 @@ pub(super) struct Open {
 }
 
 impl Open {
-    /// A request with the default patience.
+    /// A request with the default timeout.
     pub(super) fn plain(node: NodeId, key: Key, client: Client) -> Self {
         Self {
             node,
@@ -49,9 +50,9 @@ impl Open {
     }
 }
 
-/// The open requests, by their tokens. The parts limit their number.
+/// The pending requests, by token. The shards limit their number.
 pub(super) struct Clients {
-    /// With each request: when it began, and its deadline.
+    /// Each request with its start time and its deadline.
     open: BTreeMap<u64, (Open, u64, Entry)>,
     pub(super) deadlines: Agenda<u64>,
     tokens: u64,
@@ -66,7 +67,7 @@ impl Clients {
         }
     }
 
-    /// Notes a request, and returns its token.
+    /// Records a request, and returns its token.
     pub(super) fn add(&mut self, open: Open, now_ms: u64) -> u64 {
         self.tokens += 1;
         let deadline = self
@@ -94,12 +95,12 @@ impl Clients {
             .collect()
     }
 
-    /// When the oldest open request began.
+    /// When the oldest pending request began.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
         self.open.values().next().map(|(_, begun_ms, _)| *begun_ms)
     }
 
-    /// The node through which a cast of the test is under way to this server.
+    /// The node through which a cast of the test to this actor is in flight.
     pub(super) fn node_of_cast(&self, key: &Key) -> Option<NodeId> {
         let mut open = self.open.values().map(|(open, ..)| open);
         let cast = open.find(|it| matches!(it.client, Client::CastOfTest) && it.key == *key);
@@ -107,7 +108,7 @@ impl Clients {
     }
 }
 
-/// What the answer of a part means for its client.
+/// Converts a shard's answer into the client's result.
 pub(super) fn outcome_of(answer: Answer) -> Result<Blob, CallError> {
     Err(match answer {
         Answer::Reply(outcome) => return Ok(outcome),
@@ -121,7 +122,7 @@ pub(super) fn outcome_of(answer: Answer) -> Result<Blob, CallError> {
     })
 }
 
-/// Those who wait for changes, by server.
+/// The subscribers to changes, by actor.
 #[derive(Default)]
 pub(super) struct Followers(BTreeMap<Key, Vec<watch::Sender<Version>>>);
 
@@ -130,7 +131,7 @@ impl Followers {
         self.0.entry(key).or_default().push(follower);
     }
 
-    /// The servers that somebody still follows.
+    /// The actors that still have followers.
     pub(super) fn keys(&mut self) -> Vec<Key> {
         self.0.retain(|_, followers| {
             followers.retain(|it| !it.is_closed());
@@ -139,7 +140,7 @@ impl Followers {
         self.0.keys().cloned().collect()
     }
 
-    /// Passes on the outcome of a question for the version. None if it has no version.
+    /// Notifies the followers of the result of a version query. None if the result has no version.
     pub(super) fn tell(&self, key: &Key, outcome: Result<Blob, CallError>) -> Option<()> {
         let version: Version = encoding::read(call::read_outcome(&outcome.ok()?).ok()?).ok()?;
         for follower in self.0.get(key).into_iter().flatten() {

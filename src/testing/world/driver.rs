@@ -1,6 +1,8 @@
-//! Joins the nodes, the servers and their clients, and lets the faults strike between them. A node has `actors/driver.rs` for this.
+//! The simulator's driver: connects the nodes, the actors and their clients, and injects faults
+//! between them. Its counterpart in a real node is `actors/driver.rs`.
 //!
-//! A part gets no input while some of its effects wait. So an effect that leads to an input becomes an [`Event`].
+//! A shard gets no input while some of its effects are pending. So an effect that leads to an input
+//! becomes an [`Event`].
 
 mod strikes;
 
@@ -24,20 +26,21 @@ use super::servers::{Handled, Servers, Types, needs_runtime};
 use super::story::{Story, shown};
 use super::timers::Timers;
 
-/// Why a run cannot go on.
+/// Why a run cannot continue.
 pub(super) enum Stop {
-    /// Two nodes were lost with one request, so the cluster takes it for their cause. No program is to blame for what follows.
+    /// Two nodes were lost with one request, so the cluster quarantines it as a poison message.
+    /// What follows is not the application's fault.
     Condemned,
-    /// The handler of this server needs a runtime.
+    /// The handler of this actor needs a runtime.
     Waits(Key),
-    /// Nobody has registered the type of this server.
+    /// The type of this actor is not registered.
     NotRegistered(Key),
     /// An invariant of the protocol does not hold.
     Broken(String),
 }
 
 enum Event {
-    /// A server looks at its queue.
+    /// An actor checks its queue.
     Serve(Place),
     Restart(Place, Epoch),
     Rest(Place, Epoch),
@@ -50,14 +53,14 @@ enum Event {
 /// The cluster of one run.
 pub(super) struct Driver {
     port: Arc<Port>,
-    /// Whether casts are dropped, and timers do not ring.
+    /// Whether casts are dropped, and timers do not fire.
     is_single_server: bool,
     nodes: Nodes,
     clients: Clients,
     timers: Timers,
     events: Agenda<Event>,
     ticks: u64,
-    /// When the node that was lost last started again.
+    /// When the most recently lost node restarted.
     returned_ms: u64,
     pub(super) servers: Servers,
     pub(super) followers: Followers,
@@ -90,12 +93,12 @@ impl Driver {
         }
     }
 
-    /// Whether nothing is under way.
+    /// Whether nothing is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.next_ms().is_none() && self.servers.handlers.is_empty() && self.nodes.are_idle()
     }
 
-    /// Whether nothing is under way, and no timer is due.
+    /// Whether nothing is in flight, and no timer is due.
     pub(super) fn is_settled(&self) -> bool {
         self.is_idle() && !self.timers.are_due(&self.nodes, self.port.now_ms())
     }
@@ -116,7 +119,7 @@ impl Driver {
         .min()
     }
 
-    /// Lets one event happen whose time has come.
+    /// Processes one event that is due.
     pub(super) fn go_on(&mut self) {
         let now_ms = self.port.now_ms();
         if let Some(event) = self.events.take(now_ms) {
@@ -158,7 +161,8 @@ impl Driver {
             Some((node, _)) => node.clone(),
             None => {
                 self.faults.note_call_of_test();
-                // A program has one node, so it does not overtake its own casts through another one.
+                // An application calls through one node, so its calls must not overtake its casts
+                // through another.
                 self.clients
                     .node_of_cast(&key)
                     .unwrap_or_else(|| self.nodes.any())
@@ -210,14 +214,14 @@ impl Driver {
         );
     }
 
-    /// Asks for the version of a server, and to hear of its next change.
+    /// Queries the version of an actor, and subscribes to its next change.
     pub(super) fn ask_version(&mut self, key: Key) {
         let node = self.nodes.any();
         let request = requests::watch(&node.name);
         self.ask(Open::plain(node, key, Client::Followers), request);
     }
 
-    /// Passes on the outcome of a request.
+    /// Reports the outcome of a handler to its shard.
     pub(super) fn report(
         &mut self,
         Handled {
@@ -274,7 +278,7 @@ impl Driver {
                 .add(self.port.later(0..5), Event::Serve(place.clone()));
         }
         if let Some(fault) = self.faults.at(Moment::Handled) {
-            // Before the backup, before the answer, or after both.
+            // The fault strikes before the backup, before the reply, or after both.
             let latest_ms = if fault == Fault::Rest {
                 200
             } else {
@@ -320,7 +324,7 @@ impl Driver {
                 .mark(format!("a cast to {} is lost", self.story.name(&key)));
         } else if self.nodes.runs(&node) {
             let token = self.clients.add(open, self.port.now_ms());
-            // Only a node that leaves cares whether a call comes from inside.
+            // `is_inside` matters only to a node that is leaving.
             self.step(
                 &node,
                 Input::Call {
@@ -339,7 +343,7 @@ impl Driver {
         }
     }
 
-    /// Gives a client its outcome, unless a fault comes first.
+    /// Delivers an outcome to its client, unless a fault intervenes.
     fn answer(&mut self, token: u64, mut outcome: Result<Blob, CallError>) {
         let Some(open) = self.clients.take(token) else {
             return;
@@ -444,9 +448,11 @@ impl Driver {
                     .mark(format!("casts of {server} are dropped: too many wait"));
             }
             Effect::Cast(_) => {}
-            // Each read goes through its part here, and nobody asks where servers are.
+            // In a simulation every read goes through its shard, and nothing locates or lists
+            // actors.
             Effect::Readable { .. } | Effect::Found { .. } | Effect::Listed { .. } => {}
-            // These are for a membership, for links, and for other parts.
+            // These effects are for the membership, the links and other shards, which are not
+            // simulated.
             Effect::GaveUp(_)
             | Effect::ShowView(_)
             | Effect::WantView(_)

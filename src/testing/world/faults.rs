@@ -1,60 +1,63 @@
-//! Decides when something goes wrong, and what.
+//! The fault injection schedule: decides when a fault happens, and which.
 //!
-//! Faults at random times would mostly hit idle nodes. So the world offers each [`Moment`] at which a fault hurts, and the seed decides how
-//! many of them are taken. Faults come in short storms with pauses between them, so that a program which retries gets through.
+//! Faults at random times would mostly hit idle nodes. So the simulator offers each [`Moment`] at
+//! which a fault matters, and the seed decides how many of them are used. Faults come in short
+//! bursts with pauses between them, so that an application that retries makes progress.
 
 use std::sync::Arc;
 
 use super::port::Port;
 
-/// How long a storm lasts.
+/// How long a burst lasts.
 const STORM_MS: u64 = 4_000;
 
-/// The most faults of one storm.
+/// The limit on the faults in one burst.
 const FAULTS_MAX: u32 = 8;
 
-/// The shortest pause after a storm. It doubles while the test makes no call, so that days with timers stay cheap.
+/// The shortest pause after a burst. It doubles while the test makes no call, so that days with
+/// timers stay cheap to simulate.
 const PAUSE_MS: u64 = 10_000;
 
-/// When a fault can happen.
+/// A point at which a fault can be injected.
 #[derive(Clone, Copy)]
 pub(super) enum Moment {
-    /// The test is about to get an answer.
+    /// The test is about to get a reply.
     AnswerToTest,
-    /// A handler is about to get an answer: the other server has done its work, and this one has not.
+    /// A handler is about to get a reply: the callee has done its work, and the caller has not.
     AnswerToHandler,
-    /// A cast is about to leave.
+    /// A cast is about to be sent.
     Cast,
-    /// A handler has ended, and its change is not backed up.
+    /// A handler has finished, and its change is not backed up yet.
     Handled,
 }
 
 /// The kinds of faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// The answer or the cast is lost.
+    /// The reply or the cast is lost.
     Drop,
-    /// The server is killed, and starts again.
+    /// The actor is killed, and restarts.
     KillServer,
-    /// The server goes to rest.
+    /// The actor is passivated.
     Rest,
-    /// The server's node is lost.
+    /// The actor's node is lost.
     LoseNode,
-    /// The server's node is cut off.
+    /// The actor's node is partitioned from all others.
     Cut,
     /// Some node is lost, perhaps that of the keeper or the caller.
     LoseAnyNode,
 }
 
-/// The storms of one run.
+/// The fault schedule of one run.
 pub(super) struct Faults {
     port: Arc<Port>,
     pub(super) are_on: bool,
-    /// How many of a hundred moments are taken. With few, the faults reach the late steps of a test.
+    /// The probability of a fault at each injection point, in percent. With a low one, the faults
+    /// reach the late steps of a test.
     percent: u64,
-    /// When the latest storm began.
+    /// When the latest burst began.
     began_ms: u64,
-    /// How many more faults it may have.
+    /// How many more faults that burst may have.
     left: u32,
     pause_ms: u64,
 }

@@ -1,7 +1,9 @@
-//! Three to five nodes with one [`Part`] each, the frames between them, and their views.
+//! The simulated nodes and network: three to five nodes with one [`Part`] each, the frames between
+//! them, and their views.
 //!
-//! The membership is reduced to what the parts hear of it: each view comes late, and only members of the latest view have a lease. One node
-//! at a time is away. It is evicted, and returns in a new life when all copies are in place.
+//! The membership is reduced to what the shards observe of it: each view arrives with a delay, and
+//! only members of the latest view have a lease. One node at a time is down or partitioned. It is
+//! evicted, and returns as a new incarnation when all copies are in place.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,15 +22,15 @@ use crate::wire::{self, Frame};
 use super::agenda::Agenda;
 use super::port::{PATIENCE_MS, Place, Port};
 
-/// The most requests that wait in a part.
+/// The limit on the pending requests of a shard.
 const WAITING_MAX: usize = 10_000;
 
 /// An event of a node that the driver must handle.
 pub(super) enum News {
     Effect(Effect),
-    /// The node's process has ended, with its servers and its clients.
+    /// The node's process has died, with its actors and its clients.
     Ended,
-    /// The node has started again.
+    /// The node has restarted.
     Returned,
     /// The node has installed a new view.
     Installed,
@@ -48,9 +50,9 @@ pub(super) struct Nodes {
     settings: Settings,
     parts: BTreeMap<NodeId, Part>,
     view: View,
-    /// The node that is lost. If it still has its part, it is cut off.
+    /// The lost node. If it still has its shard, it is partitioned rather than dead.
     away: Option<NodeId>,
-    /// When the last frame between two nodes arrives: frames keep their order.
+    /// The arrival time of the last frame between two nodes, so that frames stay in order.
     last_ms: BTreeMap<(NodeId, NodeId), u64>,
     events: Agenda<(NodeId, Event)>,
     news: VecDeque<(NodeId, News)>,
@@ -88,7 +90,7 @@ impl Nodes {
         }
     }
 
-    /// Some node that takes calls. It may be cut off.
+    /// A random node that accepts calls. It may be partitioned.
     pub(super) fn any(&self) -> NodeId {
         let joined = self
             .parts
@@ -101,24 +103,24 @@ impl Nodes {
         self.parts.contains_key(id)
     }
 
-    /// Whether no node is away, and the last loss is dealt with.
+    /// Whether no node is lost, and the cluster has fully recovered from the last loss.
     pub(super) fn are_whole(&self) -> bool {
         self.away.is_none()
             && self.have_all_copies()
             && !self.parts.values().any(|it| it.engine().has_suspects())
     }
 
-    /// Whether a tick would do nothing but ring timers.
+    /// Whether a tick would do nothing but fire timers.
     pub(super) fn are_idle(&self) -> bool {
         self.next_ms().is_none() && self.parts.values().all(Part::is_quiet) && self.are_whole()
     }
 
-    /// The backup that the server at this place has written last.
+    /// The latest backup that this actor has written on this node.
     pub(super) fn backup_at(&self, (id, key): &Place) -> Option<&Blob> {
         Some(self.parts.get(id)?.engine().owned_state(key)?.2)
     }
 
-    /// The latest backup of a server that any node has.
+    /// The latest backup of an actor on any node.
     pub(super) fn backup(&self, key: &Key) -> Option<&[u8]> {
         let copies = self.parts.values().map(Part::engine).filter_map(|engine| {
             let kept = || {
@@ -136,7 +138,7 @@ impl Nodes {
             .map(|(.., data)| data)
     }
 
-    /// Ends the process of a node. The frames that it has sent still arrive.
+    /// Kills the process of a node. The frames that it has sent still arrive.
     pub(super) fn kill(&mut self, id: &NodeId) {
         self.end(id);
         self.away = Some(id.clone());
@@ -144,14 +146,14 @@ impl Nodes {
             .add(self.port.later(0..50), (id.clone(), Event::Evict));
     }
 
-    /// Lets a node run on, while it reaches nobody.
+    /// Partitions a node from all others. It keeps running.
     pub(super) fn cut(&mut self, id: &NodeId) {
         self.away = Some(id.clone());
         self.events
             .add(self.port.later(0..700), (id.clone(), Event::Evict));
     }
 
-    /// Gives a part an input. The caller takes all news before the next one.
+    /// Gives a shard an input. The caller must drain all notices before the next input.
     pub(super) fn step(&mut self, id: &NodeId, input: Input) {
         self.drive(id, |part, lease| part.handle(lease, input));
     }
@@ -170,7 +172,7 @@ impl Nodes {
         self.events.next_ms()
     }
 
-    /// Lets the next event happen, if its time has come.
+    /// Processes the next event if it is due.
     pub(super) fn go_on(&mut self) {
         let Some((id, event)) = self.events.take(self.port.now_ms()) else {
             return;
@@ -198,7 +200,7 @@ impl Nodes {
             }
             Event::Evict => {
                 self.decide(self.view.next(std::slice::from_ref(&id), None, &[]));
-                // By then all parts have had a tick in the new view, which gives the loss its time.
+                // By then all shards have had a tick in the new view, which timestamps the loss.
                 self.events
                     .add(self.port.later(200..1_000), (id, Event::Return));
             }
@@ -212,7 +214,7 @@ impl Nodes {
                 .add(self.port.later(100..200), (id, Event::Return));
             return;
         }
-        // A node that was cut off hears that it was replaced, and begins anew.
+        // A partitioned node learns that it was evicted, and resets.
         self.end(&id);
         self.away = None;
         self.last_ms
@@ -245,7 +247,7 @@ impl Nodes {
         })
     }
 
-    /// The members agree on the next view. Each hears of it a little later.
+    /// The members agree on the next view. Each installs it a little later.
     fn decide(&mut self, view: View) {
         for id in view.ids() {
             self.events.add(
@@ -261,8 +263,9 @@ impl Nodes {
             .add(self.port.now_ms() + 1, (id.clone(), Event::Input(input)));
     }
 
-    /// Gives a part an input or a frame, takes its effects, and sends its frames. It sorts both, since their order can follow that of the
-    /// part's hash table, which another release of that library may change.
+    /// Gives a shard an input or a frame, takes its effects, and sends its frames. Both are sorted
+    /// for determinism: their order can follow that of the shard's hash table, which another
+    /// release of that library may change.
     fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Part, Leased)) {
         let Some(part) = self.parts.get_mut(id) else {
             return;
@@ -273,7 +276,7 @@ impl Nodes {
         effects.sort_by(|a, b| subject(a).cmp(&subject(b)));
         for effect in effects {
             match effect {
-                // The node has no other part.
+                // A simulated node has only this shard.
                 Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Calm(epoch)),
                 effect => self.news.push_back((id.clone(), News::Effect(effect))),
             }
@@ -299,7 +302,8 @@ impl Nodes {
     }
 }
 
-/// The client or the server that an effect is for. Only the effects for one of them must keep their order.
+/// The client or the actor that an effect is for. Only effects with the same subject must keep
+/// their order.
 fn subject(effect: &Effect) -> (Option<u64>, Option<&Key>) {
     match effect {
         Effect::Answer { token, .. }

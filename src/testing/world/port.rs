@@ -1,5 +1,6 @@
-//! What the test and the handlers share with the world: its clock, its dice, and a queue of orders. They never touch the world itself,
-//! since it is the world that polls them.
+//! What the test and the handlers share with the simulator: the virtual clock, the seeded RNG, and
+//! a command queue. They never access the simulator directly, since it is the simulator that polls
+//! them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,19 +23,19 @@ use crate::sync::lock;
 
 use super::agenda::BEGIN_MS;
 
-/// How long a call waits, unless it says otherwise: as long as on a node with the default settings.
+/// The default call timeout, as on a node with the default settings.
 pub(super) const PATIENCE_MS: u64 = 10_000;
 
-/// The most orders that wait. Further calls are refused.
+/// The bound of the command queue. Further calls are refused.
 const ORDERS_MAX: usize = 100_000;
 
-/// A server on one node.
+/// An actor on one node.
 pub(super) type Place = (NodeId, Key);
 
-/// The way back to a caller.
+/// The reply sender of a call.
 pub(super) type Reply = oneshot::Sender<Result<Blob, CallError>>;
 
-/// What the test or a handler wants of the world.
+/// A command from the test or a handler to the simulator.
 pub(crate) enum Order {
     /// A call of the handler at `from`, or of the test.
     Call {
@@ -44,7 +45,7 @@ pub(crate) enum Order {
         patience_ms: u64,
         reply: Reply,
     },
-    /// A handler waits until the keepers have a version of its server.
+    /// A handler waits until the keepers have a version of its actor.
     AwaitBackup {
         from: Place,
         version: Version,
@@ -53,14 +54,14 @@ pub(crate) enum Order {
     },
     Follow(Key, watch::Sender<Version>),
     SleepUntil(u64, oneshot::Sender<()>),
-    /// End the faults, and say when nothing is under way.
+    /// Stop injecting faults, and reply when the cluster is quiescent.
     Settle(oneshot::Sender<()>),
     ResumeFaults,
-    /// A line for the story.
+    /// A line for the trace.
     Note(String),
 }
 
-/// The clock, the dice and the orders of one run.
+/// The clock, the RNG and the command queue of one run.
 pub(crate) struct Port {
     pub(crate) seed: u64,
     rolls: AtomicU64,
@@ -87,7 +88,8 @@ impl Port {
         self.now_ms.fetch_max(to_ms, Relaxed);
     }
 
-    /// The next number of this seed. The generators of `rand` may deal other numbers after an update.
+    /// The next random number of this seed. This avoids the generators of `rand`, whose output may
+    /// change with an update.
     pub(crate) fn random(&self) -> u64 {
         let roll = u128::from(self.seed) << 64 | u128::from(self.rolls.fetch_add(1, Relaxed));
         xxh3_64(&roll.to_le_bytes())
@@ -101,7 +103,7 @@ impl Port {
         &of[self.roll(0..of.len() as u64) as usize]
     }
 
-    /// A time that is one of these delays away.
+    /// The current time plus a random delay from this range.
     pub(super) fn later(&self, delays_ms: Range<u64>) -> u64 {
         self.now_ms() + self.roll(delays_ms)
     }
@@ -116,7 +118,7 @@ impl Port {
         lock(&self.orders).as_mut()?.pop_front()
     }
 
-    /// Ends the run. Calls through the handles that are left fail.
+    /// Ends the run. Calls through any remaining handles fail.
     pub(super) fn close(&self) {
         lock(&self.orders).take();
     }
@@ -130,7 +132,7 @@ impl Port {
     }
 }
 
-/// The way of the test, or of one server's handlers, to the servers.
+/// The interface through which the test, or the handlers of one actor, call actors.
 #[derive(Clone)]
 pub(super) struct Way {
     port: Arc<Port>,
@@ -154,12 +156,13 @@ impl Way {
         }
     }
 
-    /// Whether somebody waits here for an answer, a change or the clock.
+    /// Whether a task waits through this interface for a reply, a change or the clock.
     pub(super) fn is_awaited(&self) -> bool {
         Arc::weak_count(&self.waits) > 0 || lock(&self.followers).iter().any(|it| !it.is_closed())
     }
 
-    /// Gives an order now, and waits for its result. `lost` stands for a result that will never come.
+    /// Submits a command now, and waits for its result. `lost` is returned if the result never
+    /// comes.
     fn wait<T: Send + 'static>(
         &self,
         lost: T,
@@ -173,7 +176,8 @@ impl Way {
         })
     }
 
-    /// Replaces the random number of a handler's call by one of the seed. It decides which call of a circle is refused.
+    /// Replaces the random number of a handler's call with a seeded one. That number decides which
+    /// call of a deadlock is refused.
     fn renumber(&self, request: &mut Request) {
         let Some(call) = call::of_handler(request) else {
             return;
@@ -235,7 +239,8 @@ impl Calls for Way {
 
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
         self.port.check_room()?;
-        // Each follower has a channel of its own, since tokio wakes the receivers of one channel in a random order.
+        // Each follower has its own channel, since tokio wakes the receivers of one channel in a
+        // random order.
         let (latest, versions) = watch::channel(Version::default());
         if self.from.is_some() {
             let mut followers = lock(&self.followers);
@@ -255,7 +260,7 @@ impl Calls for Way {
     }
 
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        // A loop of empty sleeps must not stop the clock.
+        // A loop of zero-length sleeps must not stop the clock.
         let until_ms = self.now_ms().saturating_add(clock::ms_of(time).max(1));
         self.wait((), |reply| Order::SleepUntil(until_ms, reply))
     }

@@ -1,4 +1,5 @@
-//! The servers that are awake, on all nodes: their queues, and their running handlers. A node has `actors/server_slot.rs` for this.
+//! The active actors of all simulated nodes: their queues and their running handlers. The
+//! counterpart in a real node is `actors/server_slot.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -22,18 +23,18 @@ use super::agenda::BEGIN_MS;
 use super::port::{Place, Port, Way};
 use super::tasks::{TaskId, Tasks};
 
-/// The server types of a run.
+/// The actor types of a run.
 #[derive(Clone, Default)]
 pub(crate) struct Types(BTreeMap<Kind, (&'static str, NewHost)>);
 
-/// Makes a server type for one process.
+/// Instantiates an actor type for one process.
 type NewHost = Rc<dyn Fn() -> Host>;
 
-/// Makes a server of its backup and version.
+/// Activates an actor from its backup and version.
 type Host = Box<dyn Fn(Blob, u64) -> Box<dyn AnyServer>>;
 
 impl Types {
-    /// Adds a type. Returns false if there was one of that name.
+    /// Adds a type. Returns false if one of that name existed.
     pub(crate) fn add<G: GenServer>(
         &mut self,
         hosting: impl Fn() -> Arc<Hosting<G>> + 'static,
@@ -79,7 +80,7 @@ impl<G: GenServer> AnyServer for AwakeServer<G> {
     }
 }
 
-/// What a server knows of a simulated node.
+/// An actor's view of a simulated node.
 pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
     ThisNode {
         memory: Memory::default(),
@@ -92,32 +93,32 @@ pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
     }
 }
 
-/// One life of a server.
+/// One activation of an actor.
 struct Slot {
     gen_: Epoch,
     way: Way,
     node: Rc<ThisNode>,
     queue: VecDeque<Request>,
-    /// None while the task of a handler has it.
+    /// None while the task of a handler owns it.
     server: Option<Box<dyn AnyServer>>,
     task: Option<TaskId>,
 }
 
-/// A request that a server has handled.
+/// A request that an actor has handled.
 pub(super) struct Handled {
     pub(super) place: Place,
     pub(super) gen_: Epoch,
     pub(super) served: Served,
 }
 
-/// The result of a handler's task, which gives its server back.
+/// The result of a handler's task, which also returns the actor.
 pub(super) struct Ended(Handled, Box<dyn AnyServer>);
 
-/// The servers of one run.
+/// The actors of one run.
 pub(super) struct Servers {
     port: Arc<Port>,
     pub(super) types: Types,
-    /// Whether calls to other servers fail.
+    /// Whether calls to other actors fail.
     is_single_server: bool,
     hosts: BTreeMap<(NodeId, Kind), Host>,
     slots: BTreeMap<Place, Slot>,
@@ -159,7 +160,7 @@ impl Servers {
         self.slots.insert(place, slot);
     }
 
-    /// Ends a server, also in the middle of a handler.
+    /// Stops an actor, even in the middle of a handler.
     pub(super) fn stop(&mut self, place: &Place) {
         if let Some(task) = self.slots.remove(place).and_then(|slot| slot.task) {
             self.handlers.abort(task);
@@ -177,7 +178,7 @@ impl Servers {
         self.hosts.retain(|(id, _), _| id != node);
     }
 
-    /// The generation of the server, if it is awake there.
+    /// The generation of the actor, if it is active on that node.
     pub(super) fn generation(&self, place: &Place) -> Option<Epoch> {
         self.slots.get(place).map(|slot| slot.gen_)
     }
@@ -201,7 +202,8 @@ impl Servers {
         slot.queue.push_back(request);
     }
 
-    /// Answers the questions about circles in a server's queue, and refuses the calls that they want refused.
+    /// Answers the deadlock probes in an actor's queue, and refuses the queued calls that the
+    /// probes ask to abort.
     pub(super) fn answer_questions(&mut self, place: &Place) -> Vec<Input> {
         let mut answers = Vec::new();
         let Some(Slot {
@@ -237,7 +239,7 @@ impl Servers {
         answers
     }
 
-    /// Begins to handle the oldest request and returns it, unless a handler runs.
+    /// Starts handling the oldest request and returns it, unless a handler is running.
     pub(super) fn begin(&mut self, place: &Place) -> Option<Request> {
         let slot = self
             .slots
@@ -265,7 +267,7 @@ impl Servers {
         Some(begun)
     }
 
-    /// Polls a handler. Returns its outcome if it has ended now.
+    /// Polls a handler. Returns its outcome if it has just finished.
     pub(super) fn poll(&mut self, task: TaskId) -> Option<Handled> {
         let Ended(handled, server) = self.handlers.poll(task)?;
         let slot = self
@@ -276,8 +278,8 @@ impl Servers {
         Some(handled)
     }
 
-    /// A server whose handler waits for something outside of the world. None while any handler waits for the world: it may hold a lock
-    /// that the others want.
+    /// An actor whose handler waits for something outside the simulation. None while any handler
+    /// waits for the simulation: that handler may hold a lock that the others need.
     pub(super) fn stuck(&self) -> Option<&Key> {
         if self.handlers.is_empty() {
             return None;
@@ -288,7 +290,7 @@ impl Servers {
     }
 }
 
-/// Whether this is the panic of tokio outside of a runtime.
+/// Whether this is tokio's panic outside of a runtime.
 pub(crate) fn needs_runtime(panic: &str) -> bool {
     panic.contains("Tokio 1.x")
 }

@@ -1,4 +1,5 @@
-//! Tells what happened in a run, in the words of the user's program. The course of a run does not depend on this file.
+//! The trace of a run, in terms of the user's actors and calls. The run itself does not depend on
+//! this file.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
@@ -23,18 +24,18 @@ use super::servers::Types;
 /// How many lines are kept.
 const LINES_MAX: usize = 10_000;
 
-/// How many lines a short story has.
+/// How many lines a short trace has.
 const SHORT_LINES: usize = 40;
 
-/// How many of them are the last ones of the run.
+/// How many of those are the last lines of the run.
 const LAST_LINES: usize = 12;
 
-/// How many words of a reason are looked for among the keys.
+/// How many words of a failure's reason are matched against the keys.
 const WORDS_MAX: usize = 100;
 
 struct Line {
     at_ms: u64,
-    /// Whether it tells of a fault, or of a handler that runs again or fails.
+    /// Whether the line reports a fault, or a handler that runs again or fails.
     is_marked: bool,
     text: String,
 }
@@ -45,9 +46,11 @@ pub(super) struct Story {
     types: Types,
     lines: VecDeque<Line>,
     forgotten: usize,
-    /// For the hash of each call: how often it was made and not handled yet. A run beyond these is a repetition.
+    /// By the hash of each call: how many times it was made and not yet handled. A handler run
+    /// beyond that count is a duplicate.
     unhandled: BTreeMap<u64, u32>,
-    /// For each handler that runs: the timers that its server had before, and the name of the one that rings.
+    /// For each running handler: the timers that its actor had before, and the name of the one that
+    /// fires.
     timers: BTreeMap<Place, (Vec<Timer>, Option<SmolStr>)>,
 }
 
@@ -63,13 +66,13 @@ impl Story {
         }
     }
 
-    /// The message for a run that failed.
+    /// The message for a failed run.
     pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
         let seed = self.port.seed;
         let mut text = format!("seed {seed}: {reason}\n\n");
         let mut told: Vec<usize> = (0..self.lines.len()).rev().collect();
         if !is_whole {
-            // What a server does whose key the reason names matters almost as much as a fault.
+            // Lines about an actor that the reason names rank just below the faults.
             let words = reason.split(|c: char| !c.is_alphanumeric()).take(WORDS_MAX);
             let keys: Vec<String> = words
                 .filter(|it| !it.is_empty())
@@ -126,7 +129,7 @@ impl Story {
         )
     }
 
-    /// Tells that a server, or the test, "calls" or "casts to" another one.
+    /// Records that an actor, or the test, "calls" or "casts to" another actor.
     pub(super) fn sent(&mut self, from: Option<&Place>, verb: &str, key: &Key, request: &Request) {
         let Some(what) = asked(request) else { return };
         // All tries under one id are one call.
@@ -142,7 +145,7 @@ impl Story {
         ));
     }
 
-    /// Tells that a server with this backup gets to a request.
+    /// Records that an actor with this backup starts handling a request.
     pub(super) fn begun(&mut self, place @ (node, key): &Place, request: &Request, backup: &[u8]) {
         let Ok(mut backup) = Backup::read(backup, 0) else {
             return;
@@ -174,7 +177,8 @@ impl Story {
         }
     }
 
-    /// Tells if a handler has failed. Nobody else hears that of a cast or a timer. Also tells what its new `backup` has done to the timers.
+    /// Records a handler's failure, which for a cast or a timer is reported nowhere else. Also
+    /// records how the new `backup` changes the timers.
     pub(super) fn ended(
         &mut self,
         place @ (_, key): &Place,
@@ -218,7 +222,8 @@ impl Story {
         let (caller, server) = (self.caller(to), self.name(key));
         match outcome {
             Ok(outcome) => self.tell(format!("{server} answers {caller}: {}", shown(outcome))),
-            // The test often gets no answer, and retries. If those lines were marked, they would fill a short story.
+            // The test often gets no reply, and retries. If those lines were marked, they would
+            // fill a short trace.
             Err(error) => self.add(
                 to.is_some(),
                 format!("{caller} gets no answer from {server}: {error:?}"),
@@ -243,7 +248,8 @@ impl Story {
         });
     }
 
-    /// How far a line is from a marked one, or from the last ones. A short story has the nearest.
+    /// The distance of a line from a marked line or from the last lines. A short trace keeps the
+    /// nearest.
     fn distance(&self, at: usize) -> usize {
         let matters = |at: usize| at + LAST_LINES >= self.lines.len() || self.lines[at].is_marked;
         (0..SHORT_LINES)
@@ -252,7 +258,7 @@ impl Story {
     }
 }
 
-/// Shows the answer or the error in an outcome.
+/// Formats the reply or the error in an outcome.
 pub(crate) fn shown(outcome: &[u8]) -> String {
     call::read_outcome(outcome).map_or_else(|error| error.to_string(), value)
 }
@@ -264,7 +270,7 @@ fn its(timer: &Timer) -> String {
     }
 }
 
-/// What a request asks, if the user's code has made it.
+/// Describes a request, if the user's code has made it.
 fn asked(request: &Request) -> Option<String> {
     match Operation::read(request.call())? {
         Operation::Call { call, .. } => Some(value(call)),
@@ -275,7 +281,7 @@ fn asked(request: &Request) -> Option<String> {
     }
 }
 
-/// Shows an encoded value. A variant looks as in Rust: `Buy(7, -)` for `{"Buy": [7, -]}`.
+/// Formats a serialized value. A variant looks as in Rust: `Buy(7, -)` for `{"Buy": [7, -]}`.
 pub(crate) fn value(encoded: &[u8]) -> String {
     let text = encoding::show(encoded);
     let variant = || {
@@ -284,7 +290,7 @@ pub(crate) fn value(encoded: &[u8]) -> String {
             .strip_suffix('}')?
             .split_once("\": ")?;
         let listed = fields.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-        // MessagePack writes a variant as a map with one entry.
+        // MessagePack serializes a variant as a map with one entry.
         let is_variant = encoded[0] == 0x81 && name.starts_with(char::is_uppercase);
         is_variant.then(|| format!("{name}({})", listed.unwrap_or(fields)))
     };
@@ -302,7 +308,7 @@ fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
-/// Shows a duration as a stopwatch does.
+/// Formats a duration as `h:mm:ss.mmm`.
 fn time(ms: u64) -> String {
     let (seconds, ms) = (ms / 1_000, ms % 1_000);
     format!(

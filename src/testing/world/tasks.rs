@@ -1,4 +1,5 @@
-//! Polls futures on this thread, in an order that depends only on which of them were woken.
+//! A deterministic single-threaded executor: polls futures in an order that depends only on which
+//! of them were woken.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -10,11 +11,11 @@ use tokio::task::coop::unconstrained;
 
 use crate::sync::lock;
 
-/// The name of a task.
+/// The id of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TaskId(u64);
 
-/// Tasks that each end with a `T`.
+/// A set of tasks that each return a `T`.
 pub(super) struct Tasks<'a, T> {
     running: BTreeMap<TaskId, (LocalBoxFuture<'a, T>, Waker)>,
     woken: Arc<Mutex<BTreeSet<TaskId>>>,
@@ -55,7 +56,8 @@ impl<'a, T> Tasks<'a, T> {
         self.running.is_empty()
     }
 
-    /// Wakes all tasks. Inside of a runtime, tokio's `yield_now` leaves its wake to that runtime, whose thread we block.
+    /// Wakes all tasks. Inside a runtime, tokio's `yield_now` defers its wake to that runtime,
+    /// whose thread we block.
     pub(super) fn wake_all(&self) {
         lock(&self.woken).extend(self.running.keys());
     }
@@ -68,10 +70,11 @@ impl<'a, T> Tasks<'a, T> {
         std::mem::take(&mut lock(&self.woken))
     }
 
-    /// Polls a task once. Returns its result if it has ended now.
+    /// Polls a task once. Returns its result if it has just finished.
     pub(super) fn poll(&mut self, id: TaskId) -> Option<T> {
         let (task, waker) = self.running.get_mut(&id)?;
-        // Inside of a runtime, tokio's channels would stop when the budget of the outer task is spent.
+        // Inside a runtime, tokio's channels would stall once the outer task has spent its
+        // cooperative budget.
         let Poll::Ready(result) = unconstrained(task).poll_unpin(&mut Context::from_waker(waker))
         else {
             return None;

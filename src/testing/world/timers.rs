@@ -1,6 +1,8 @@
-//! Finds the next timer of all servers, so that the clock can leap there. The parts ring it.
+//! Finds the next timer of all actors, so that the virtual clock can jump there. The shards fire
+//! it.
 //!
-//! The backups in the nodes say which timers are set. The outcomes of handlers do not, since a change can be lost with its node.
+//! The backups on the nodes determine which timers are set. The outcomes of handlers do not, since
+//! a change can be lost with its node.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +12,19 @@ use crate::protocol::types::Key;
 
 use super::nodes::Nodes;
 
-/// The servers that have ever had a timer.
+/// The actors that have ever had a timer.
 #[derive(Default)]
 pub(super) struct Timers(BTreeSet<Key>);
 
 impl Timers {
-    /// Looks at a backup that a server has written.
+    /// Tracks an actor if its new backup has a timer.
     pub(super) fn note(&mut self, key: &Key, backup: &[u8]) {
         if snapshot::due(backup).is_some() {
             self.0.insert(key.clone());
         }
     }
 
-    /// When the next timer rings.
+    /// When the next timer fires.
     pub(super) fn next_ms(&self, nodes: &Nodes) -> Option<u64> {
         self.0
             .iter()
@@ -30,7 +32,7 @@ impl Timers {
             .min()
     }
 
-    /// Whether the time of some timer has come, even if its next try is put off.
+    /// Whether any timer is due, even if its next try is postponed.
     pub(super) fn are_due(&self, nodes: &Nodes, now_ms: u64) -> bool {
         let mut backups = self
             .0

@@ -1,4 +1,5 @@
-//! The load of a drill: a few players of its own, each rewarded with one point after the other. They are deleted at the end.
+//! The load generator of a drill: a few temporary players, each rewarded one point at a time. They
+//! are deleted at the end.
 
 use std::time::Duration;
 
@@ -17,25 +18,25 @@ pub(super) const PLAYERS: usize = 12;
 const PAUSE: Duration = Duration::from_millis(2);
 /// How long the load runs before the kill, and after all copies are back.
 const CALM: Duration = Duration::from_millis(300);
-/// How long a reward is tried again.
+/// How long a reward is retried.
 const RETRIES: Duration = Duration::from_secs(60);
 
-/// What the players have seen together.
+/// The observations of all players together.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Counts {
-    /// How many of them lived on the victim.
+    /// How many players ran on the victim.
     pub(super) moved: usize,
     pub(super) rewards: u64,
-    /// The points that an answer has lacked.
+    /// The points missing from replies.
     pub(super) lost: u64,
-    /// The points that an answer had too many.
+    /// The points counted twice in replies.
     pub(super) twice: u64,
-    /// The longest wait for an answer.
+    /// The highest latency of a reward.
     pub(super) longest: Duration,
 }
 
 impl Counts {
-    /// Notes the answer to a reward of one point, for a player that had `before`.
+    /// Records the reply to a one-point reward, for a player that had `before` points.
     fn note(&mut self, before: i64, total: i64, waited: Duration) {
         self.rewards += 1;
         self.lost += (before + 1 - total).max(0).unsigned_abs();
@@ -44,7 +45,7 @@ impl Counts {
     }
 }
 
-/// A load that runs.
+/// A running load.
 pub(super) struct Load {
     node: Node,
     names: Vec<String>,
@@ -54,7 +55,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Has the victim create the players, and rewards them through `node`.
+    /// Creates the players through the victim, and starts rewarding them through `node`.
     pub(super) async fn begin(node: &Node, victim: &Victim) -> Result<Self, String> {
         let drill = rand::random::<u32>();
         let names =
@@ -91,7 +92,7 @@ impl Load {
         })
     }
 
-    /// Ends the load, and deletes its players.
+    /// Stops the load, and deletes its players.
     pub(super) async fn end(self) -> Result<Counts, String> {
         sleep(CALM).await;
         self.is_over.send_replace(true);
@@ -137,7 +138,8 @@ async fn client(
     Ok(counts)
 }
 
-/// A player that cannot be deleted stays: the drill then reports what is wrong with the cluster.
+/// Ignores failures: a player that cannot be deleted stays, and the drill reports what is wrong
+/// with the cluster.
 async fn delete(node: &Node, names: &[String]) {
     let delete = async |name: &String| players::delete(node, name, None).await;
     join_all(names.iter().map(delete)).await;

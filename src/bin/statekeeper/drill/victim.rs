@@ -1,4 +1,5 @@
-//! The node that a drill loses: what the drill asks of it, and what it answers. The two speak through the door for shells.
+//! The node that a drill kills: both sides of the exchange between the drill and its victim, over
+//! the admin socket.
 
 use std::sync::OnceLock;
 
@@ -11,20 +12,20 @@ use crate::http::Switches;
 use crate::syntax::for_sh;
 use crate::{cluster, usage};
 
-/// The first word of the lines of a drill.
+/// The first word of a drill's commands.
 pub(crate) const ORDER: &str = "statekeeper:drill";
 
-/// The way in which the node of this process is started again.
+/// How this process's node is restarted.
 static RESTART: OnceLock<Restart> = OnceLock::new();
 
-/// The way in which a killed node is started again.
+/// How a killed node is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Restart {
-    /// Nobody can: it is the first node of `--cluster`, and all others end with it.
+    /// It cannot be: it is the first node of `--cluster`, and all others exit with it.
     Never,
-    /// The first node of `--cluster`.
+    /// By the first node of `--cluster`.
     ByParent,
-    /// systemd, or what runs its container.
+    /// By systemd or a container runtime.
     ByService,
     ByHand,
 }
@@ -46,12 +47,12 @@ impl Restart {
 pub(super) struct Victim {
     door: Attached,
     pub(super) restart: Restart,
-    /// The line that has started it.
+    /// The command line that started the node.
     line: String,
 }
 
 impl Victim {
-    /// The member of that name, or the last one that fits.
+    /// Chooses the named member, or else the last suitable one.
     pub(super) async fn choose(node: &Node, wanted: Option<&str>) -> Result<Self, String> {
         let is_wanted =
             |name: &&NodeName| wanted.is_none_or(|it| it == name.as_str() || it == name.short());
@@ -98,7 +99,7 @@ impl Victim {
         self.door.name()
     }
 
-    /// Has the node carry out a line of its shell.
+    /// Runs a shell command on the node.
     pub(super) async fn ask(&self, line: String) -> Answer {
         let answer = self
             .door
@@ -111,7 +112,7 @@ impl Victim {
         answer.map_err(|why| why.trim_start_matches("error: ").to_owned())
     }
 
-    /// Kills the node, if it is in the view of that epoch.
+    /// Kills the node if its view still has that epoch.
     pub(super) async fn kill(&self, epoch: u64) -> Result<(), String> {
         let expect_end = |is_expected| {
             if let Some(board) = cluster::switchboard() {
@@ -119,7 +120,7 @@ impl Victim {
             }
         };
         expect_end(true);
-        // A node that is killed gives no answer.
+        // A killed node does not reply.
         let Ok(refusal) = self.ask(format!("{ORDER} {epoch}")).await else {
             return Ok(());
         };
@@ -142,7 +143,7 @@ impl Victim {
     }
 }
 
-/// Notes how the node of this process was started.
+/// Records how this process's node was started.
 pub(crate) fn note_start(args: &Args) {
     let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || std::process::id() == 1;
     let _ = RESTART.set(match () {
@@ -153,7 +154,8 @@ pub(crate) fn note_start(args: &Args) {
     });
 }
 
-/// Carries out the rest of a line that begins with [`ORDER`]: nothing, to tell how this node is started; or an epoch, to end in it.
+/// Handles what follows [`ORDER`] in a line. Without an epoch, reports how this node is restarted.
+/// With an epoch, kills the process if that epoch is current.
 pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
     if epoch.is_empty() {
         let words = [usage::program()]
@@ -173,7 +175,7 @@ pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
     if RESTART.get() != Some(&Restart::ByParent) {
         tracing::warn!(node = %node.name(), "a drill kills this node");
     }
-    // The first process of a container ignores the signal.
+    // PID 1 of a container ignores the signal.
     let _ = raise(Signal::SIGKILL);
     std::process::exit(128 + Signal::SIGKILL as i32)
 }

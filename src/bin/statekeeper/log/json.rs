@@ -1,4 +1,5 @@
-//! The log as lines of JSON: `time`, `level`, `target` and `message`, then the fields of the event, and `spans` if it has any.
+//! Structured logging as JSON lines: `time`, `level`, `target` and `message`, then the fields of
+//! the event, and `spans` if it has any.
 
 use std::fmt;
 
@@ -10,7 +11,8 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// The format. That of `tracing-subscriber` would link `serde_json` into each program that has this crate with its default features.
+/// The JSON formatter. The one in `tracing-subscriber` would link `serde_json` into every
+/// application that uses this crate with its default features.
 pub(super) struct Json;
 
 #[derive(Default)]

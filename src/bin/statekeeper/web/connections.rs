@@ -1,8 +1,10 @@
-//! Accepts the connections of the door for HTTP, and sees to it that no client keeps others out.
+//! The accept loop of the HTTP API, with connection limits and timeouts, so that no client can lock
+//! others out.
 //!
-//! A client that is slow to ask or to read loses its connection. At the limit of connections, the oldest one that has never shown the
-//! token makes room. The last eighth of the connections may have to make room with the token, too. So nobody can use up the files of
-//! the node, or keep a balancer's questions out.
+//! A client that sends or reads too slowly is disconnected. At the connection limit, the oldest
+//! unauthenticated connection is evicted. The last eighth of the connections stays evictable even
+//! after authenticating. So no client can exhaust the node's file descriptors, or lock out a load
+//! balancer's health checks.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,20 +25,22 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::http::{Admitted, Service};
 
-/// The most connections, unless that is more than half of the files that the process may open.
+/// The connection limit, capped at half of the process's limit on open files.
 const CONNECTIONS_MAX: u64 = 2_048;
-/// How long a client may take for a handshake.
+/// The timeout for a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// How long it may take for the head of its next request. Balancers close their idle connections after a minute, and should be first.
+/// The timeout for the head of the next request, and so the keep-alive timeout. Load balancers
+/// close idle connections after a minute, and should close first.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(75);
-/// The most bytes of that head.
+/// The size limit of a request head, in bytes.
 const HEAD_MAX: usize = 32 << 10;
-/// How long a client may read nothing while we have something to write.
+/// The write timeout: how long a client may read nothing while output is pending.
 const STALL_MAX: Duration = Duration::from_secs(30);
-/// The pause after a connection that could not be accepted, for example without file descriptors.
+/// The backoff after a failed accept, for example without file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The connections that have not shown the token, oldest first. Each has a way to end it.
+/// The evictable connections, oldest first: mostly those that have not presented the token. Each
+/// has a sender that closes it.
 #[derive(Clone, Default)]
 struct Strangers(Arc<Mutex<BTreeMap<u64, oneshot::Sender<()>>>>);
 
@@ -45,7 +49,8 @@ impl Strangers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a connection off the list, unless the list and the `free` places would then be fewer than the `reserve`.
+    /// Exempts a connection from eviction, unless the evictable connections and the `free` slots
+    /// would then be fewer than the `reserve`.
     fn trust(&self, number: u64, free: usize, reserve: usize) {
         let mut list = self.list();
         if list.len() + free > reserve {
@@ -53,15 +58,15 @@ impl Strangers {
         }
     }
 
-    /// Ends the oldest one. False if there is none.
+    /// Evicts the oldest connection. False if there is none.
     fn make_room(&self) -> bool {
         let oldest = self.list().pop_first();
-        // If this fails, the connection is about to end by itself.
+        // If this fails, the connection is already closing.
         oldest.map(|(_, end)| end.send(())).is_some()
     }
 }
 
-/// Serves connections for ever.
+/// Serves connections forever.
 pub(super) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, service: Service) {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     let most = CONNECTIONS_MAX.min(files / 2) as usize;
@@ -73,7 +78,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, servi
             continue;
         };
         if places.available_permits() == 0 && !strangers.make_room() {
-            // The process may open hardly any file. The client finds its connection closed.
+            // The limit on open files is extremely low. Close the connection.
             continue;
         }
         let place = Arc::clone(&places).acquire_owned().await;
@@ -92,7 +97,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, servi
     }
 }
 
-/// Serves one connection. Calls `trust` whenever a request has had the token.
+/// Serves one connection. Calls `trust` after each authenticated request.
 async fn connection(
     stream: TcpStream,
     tls: Option<TlsAcceptor>,
@@ -134,6 +139,6 @@ async fn requests(
     http.timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIME_MAX)
         .max_buf_size(HEAD_MAX);
-    // A connection that breaks is the client's news, and anybody could fill the log with it.
+    // Do not log a broken connection: it concerns only the client, and anyone could flood the log.
     let _ = http.serve_connection(TokioIo::new(stream), answer).await;
 }

@@ -1,4 +1,4 @@
-//! Carries out the faults that end a server or a node, as far as the cluster promises to bear them.
+//! Injects the faults that stop an actor or a node, within the cluster's promised fault tolerance.
 
 use crate::protocol::part::Input;
 use crate::protocol::types::{Epoch, NodeId};
@@ -38,7 +38,7 @@ impl Driver {
                     self.story.mark(format!("{server} goes to rest"));
                 }
             }
-            // Also in place of a loss that the cluster could not bear now.
+            // This also replaces a node loss that the cluster could not tolerate now.
             (_, Some(_)) => {
                 self.story.mark(format!(
                     "{server} on {} is killed, and restarts",
@@ -49,7 +49,8 @@ impl Driver {
         }
     }
 
-    /// Whether all copies are in place, and no call or timer is left from the time of the last loss. A second loss would condemn it.
+    /// Whether all copies are in place, and no call or timer remains from the time of the last
+    /// loss. A second loss would quarantine it as a poison message.
     fn may_lose(&self, node: &NodeId) -> bool {
         let is_new = |since_ms: Option<u64>| since_ms.is_none_or(|it| it > self.returned_ms);
         self.nodes.runs(node)
