@@ -1,6 +1,7 @@
-//! Allocations per reward: the systems of the bench `cluster`, with an allocator that counts.
+//! Measures allocations per reward: the systems of the bench `cluster`, with a counting allocator.
 //!
-//! Counting costs time, since all threads count in the same place: the rates are not those of the product.
+//! Counting costs time, since all threads contend for the same counters. So the rates are not those
+//! of the product.
 //!
 //! `cargo bench --bench allocations [-- --json] [--seconds N] [--repeat N] [--in-flight N,N]`
 
@@ -29,7 +30,7 @@ fn main() -> ExitCode {
     support::main(drive::play, drive::drive)
 }
 
-/// How many there were so far.
+/// The number of allocations so far.
 fn allocations() -> String {
     let stats = ALLOCATOR.stats();
     (stats.allocations + stats.reallocations).to_string()

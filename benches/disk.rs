@@ -1,7 +1,8 @@
-//! What a disk costs: processor time for each reward, memory, and the start from a million records.
+//! Measures the cost of durability: CPU time per reward, memory, and a cold start from a million
+//! records.
 //!
-//! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The folders are in the directory for
-//! temporary files (`TMPDIR`), which should be on a real disk.
+//! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The stores
+//! are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that `cargo bench --bench scale --no-run` prints
 //! in a clone of that release. `--old-has-disks` gives that release disks too, so that the result is the difference between the releases.
@@ -21,7 +22,7 @@ use support::fleet::{Fleet, Mode};
 use support::options::Options;
 use support::pairs::{self, CATCH_UP, NODES, filled};
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -53,7 +54,7 @@ fn mode(has_disk: bool) -> Mode {
     }
 }
 
-/// Kills all nodes, and starts them again from their folders.
+/// Kills all nodes, and measures the cold start from their stores.
 fn start_of_all() -> Res<()> {
     let dir = tempfile::tempdir()?;
     let mut fleet = filled(dir.path(), mode(true), PLAYERS_AT_START)?;

@@ -1,14 +1,17 @@
-//! How long the players of a lost node are out of reach: real processes, default timings.
+//! Measures failover time: how long the players of a lost node are unavailable, with real processes
+//! and default timings.
 //!
-//! A trial: three nodes serve; node `a` has twelve players, each asked for just before. Then `a` is lost, and both
-//! others are asked for these players at once, one request after the other. What counts is the time from the loss until
-//! the last of the twelve was acknowledged a reward. Then `a` comes back, everything is in place again, and the next
-//! trial begins. In the end every total is checked.
+//! In each trial, three nodes serve, and node `a` owns twelve players that were just called. Then
+//! `a` is lost, and both other nodes at once start calling these players, one request after the
+//! other. The result is the time from the loss until a reward of the last player is acknowledged.
+//! Then `a` returns, all copies are repaired, every total is checked, and the next trial begins.
 //!
-//! A rolling restart under load: each node in turn leaves, is started again and joins, while clients give rewards
-//! through the others, as a load balancer that was told does. What counts: requests that failed, and the longest wait.
+//! It also measures a rolling restart under load. Each node in turn leaves, restarts and rejoins,
+//! while clients call through the other nodes, as behind a load balancer that drains it. The
+//! results are the number of failed requests, and the longest latency.
 //!
-//! `cargo bench --bench failover [-- --trials N] [--json]`; the silent cut needs root, for network namespaces.
+//! `cargo bench --bench failover [-- --trials N] [--json]`. The network partition needs root, for
+//! network namespaces.
 
 #[path = "../tests/support/mod.rs"]
 #[allow(dead_code, reason = "the tests use more of it")]
@@ -54,7 +57,7 @@ fn main() {
     let (mut trials, mut json) = (20, false);
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
-            "--bench" => {} // what cargo passes to every benchmark
+            "--bench" => {} // Cargo passes this to every benchmark.
             "--json" => json = true,
             "--trials" => {
                 let number = arguments.next().and_then(|number| number.parse().ok());
@@ -96,7 +99,7 @@ fn report(name: &str, mut times: Vec<Duration>, json: bool) {
     }
 }
 
-/// A cluster, in network namespaces if cables are to be pulled.
+/// Starts a cluster, in network namespaces if it is to be partitioned.
 fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     match loss {
         Loss::Kill | Loss::Freeze => Ok((None, Cluster::start(3))),
@@ -149,14 +152,14 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
     Ok(times)
 }
 
-/// A reward for each player, until it is acknowledged; none is given twice, since none is without an answer.
+/// Rewards each player once. Every request must be acknowledged, so none is retried or duplicated.
 fn reward_all(node: &Node, players: &[String]) {
     for player in players {
         assert_eq!(node.reward(player, 1), "2", "a reward of {player}");
     }
 }
 
-/// Every node leaves, is started again and joins, one after the other.
+/// Each node in turn leaves, restarts and rejoins.
 fn rolling_restart(json: bool) {
     let cluster = Cluster::start(3);
     let players = load::players("player", 100);
@@ -175,7 +178,7 @@ fn rolling_restart(json: bool) {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    // Held while it waits: a node is taken out of service first, and leaves when nobody waits.
+                    // Hold the lock during the call, so that a node is drained before it leaves.
                     let nodes = in_service.read().expect("no client failed");
                     let reward = load::reward(
                         &nodes[round % nodes.len()],

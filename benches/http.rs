@@ -1,5 +1,6 @@
-//! What the door for HTTP costs the calls that do not use it. Each node counts and times its calls, and is asked twice a second for its
-//! metrics. One is asked as often for the vitals of all members, as by an open page. `support/pairs.rs` has the method.
+//! Measures the overhead of the HTTP API on calls that do not use it. Each node counts and times
+//! its calls, and its metrics are scraped twice a second. One node is polled as often for the
+//! vitals of all members, as by an open dashboard. `support/pairs.rs` describes the method.
 //!
 //! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control]`
 
@@ -12,7 +13,7 @@ use support::fleet::Mode;
 use support::options::Options;
 use support::{Res, pairs};
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,5 +1,8 @@
-//! Calls of a server with a large state: one MiB of text. A write changes 100 bytes of it, and a read returns 8. The server's node
-//! and its keeper are two processes, and a third node asks as well. `cargo bench --bench large`
+//! Measures calls to an actor with a large state: one MiB of text. A write changes 100 bytes of it,
+//! and a read returns 8. The owner and the keeper are two processes, and a third node calls as
+//! well.
+//!
+//! `cargo bench --bench large`
 
 #[allow(dead_code, reason = "other benches use more of it")]
 mod support;

@@ -1,7 +1,8 @@
-//! What it costs to leave with many players awake: processor time of the node that leaves, until the others need its process no
-//! more, and of the two that stay and take over. `docker stop` gives a node 10 s, also on a busy machine.
+//! Measures a graceful shutdown with many active players: the CPU time of the leaving node until
+//! the others no longer need its process, and that of the two nodes that take over. `docker stop`
+//! gives a node 10 s, even on a busy machine.
 //!
-//! Once each player has a ractor actor, and once they share actors.
+//! It runs once with a ractor actor per player, and once with shared ractor actors.
 //!
 //! `cargo bench --bench leave [-- --players 50000,200000] [--json]`
 
@@ -15,7 +16,7 @@ use support::Res;
 use support::fleet::{Fleet, Mode};
 use support::options::Options;
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -51,8 +52,8 @@ fn drive() -> Res<()> {
     Ok(())
 }
 
-/// The processor time of a leave for each player, in microseconds: on the node that leaves, and on the others; then the time that it
-/// took.
+/// Returns the cost of a leave per player, in microseconds: CPU time on the leaving node, CPU time
+/// on the others, and wall time.
 fn measure(players: usize, shared: bool) -> Res<[f64; 3]> {
     let dir = tempfile::tempdir()?;
     let mode = Mode {

@@ -1,32 +1,38 @@
-//! What players cost in memory: resident sets of real processes, names of 16 bytes, 8 bytes of state.
+//! Measures memory per player: resident sets of real processes, with keys of 16 bytes and 8 bytes
+//! of state.
 //!
-//! - In play: players on one node, which is the actor, the owner's slot, and what ractor takes. Their records are on two
-//!   other nodes, half each. Once with an actor each, once in shared actors.
-//! - At rest: players that were made evenly on three nodes and are idle, two records each; and some of them awake again.
+//! - Active: players on one node, each with its actor, the owner's slot, and ractor's overhead.
+//!   Their records are on two other nodes, half each. Measured with a ractor actor per player, and
+//!   with shared ones.
+//! - Passivated: idle players that were created evenly on three nodes, with two records each. Then
+//!   some of them are activated again.
 //! - Bare: ractor actors of the same shape, without statekeeper.
-//! - Parts: what an actor of ractor is made of, one thing at a time.
+//! - Components: the pieces of a ractor actor, one at a time.
 //!
-//! # What in ractor costs it
+//! # Where ractor spends the memory
 //!
-//! An actor of ractor 0.16.5 takes 11.0 KB, and 8.3 KB of that are two channels which it has for its whole life. An
-//! unbounded channel of tokio allocates a block of 32 slots when it is made, and always keeps one. A slot for messages has
-//! 112 bytes, since a message carries the serialized form that only remote actors use inline; one for supervision
-//! events 80, although most actors never supervise.
+//! An actor of ractor 0.16.5 takes 11.0 KB, and 8.3 KB of that are two channels that it keeps for
+//! its whole lifetime. An unbounded tokio channel allocates a block of 32 slots when it is created,
+//! and always keeps one. A message slot has 112 bytes, since a message carries inline the
+//! serialized form that only remote actors use. A slot for supervision events has 80, although most
+//! actors never supervise.
 //!
-//! Two boxes in ractor would save half of an actor: `Option<Box<SerializedMessage>>` in `BoxedMessage` (a slot of
-//! 24 bytes), and `Box<SupervisionEvent>` in the channel (8 bytes). A message between local actors would cost nothing
-//! more; a remote one and a supervision event one allocation. The rows with `boxed` show such channels: they take 1.4 and
-//! 0.8 KB instead of 4.7 and 3.6, which would make an actor of 5.0 KB, 55 % less. A channel for supervision events that
-//! is made with the first child would save the rest of that one as well.
+//! Two boxes in ractor would halve the size of an actor: `Option<Box<SerializedMessage>>` in
+//! `BoxedMessage` (a slot of 24 bytes), and `Box<SupervisionEvent>` in the channel (8 bytes). A
+//! message between local actors would cost nothing more; a remote one and a supervision event would
+//! cost one allocation. The rows with `boxed` show such channels. They take 1.4 and 0.8 KB instead
+//! of 4.7 and 3.6, which would give an actor of 5.0 KB, 55 % less. Creating the supervision channel
+//! lazily, with the first child, would save the remainder of that channel as well.
 //!
-//! # What the allocator kept of it
+//! # What the allocator retained
 //!
-//! Players that had been in play and went to rest left more than half of their actors' memory with mimalloc, for ever: three
-//! nodes with a million of them had 587 MB, with 300,000 238 MB, and that still 50 s later (2026-12-01). A page that was
-//! full is nobody's; if the thread that had it gives a block of it back, it takes the page again, and what other threads give
-//! back waits there for that thread, which asks for no more blocks of that size. With `MIMALLOC_PAGE_RECLAIM_ON_FREE=-1`,
-//! which the program sets, a page stays nobody's until all of it is free: 439 MB and 140 MB, and as many rewards as before (15
-//! paired measurements of five clusters each).
+//! After passivation, mimalloc retained more than half of the actors' memory indefinitely. Three
+//! nodes with a million passivated players had 587 MB, and with 300,000 they had 238 MB, still 50 s
+//! later (2026-12-01). mimalloc abandons a page when it is full. If its former thread frees a block
+//! in it, that thread reclaims the page. Blocks that other threads free then wait for that thread,
+//! which allocates no more blocks of that size. With `MIMALLOC_PAGE_RECLAIM_ON_FREE=-1`, which the
+//! binary sets, a page stays abandoned until all of it is free. That gave 439 MB and 140 MB, at the
+//! same throughput (15 paired measurements of five clusters each).
 //!
 //! `cargo bench --bench memory [-- --players N] [--rest N] [--awake N] [--json]`
 
@@ -48,22 +54,23 @@ use support::process::{Process, lines};
 use support::{Res, this};
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Made before anything is measured, so that what is there once does not count as theirs.
+/// This many are created before the measurement, so that fixed costs are not counted.
 const FIRST: usize = 2_000;
 /// Points that take 8 bytes.
 const POINTS: i64 = 1 << 54;
-/// One node has the players, two keep them.
+/// One node owns the players, and two are their keepers.
 const NODES: usize = 3;
-/// After which time players go to rest.
+/// The idle timeout, after which players are passivated.
 const IDLE_MS: u64 = 2_000;
-/// How many players a node makes at once, so that few are in play at a time, and how long that lasts.
+/// How many players a node creates in one batch, so that few are active at a time, and the pause
+/// after each batch.
 const LOT: usize = 2_500;
 const LOT_TIME: Duration = Duration::from_millis(500);
-/// How long the memory of the actors is given to go.
+/// How long the allocator gets to release the memory of the actors.
 const SETTLE: Duration = Duration::from_secs(5);
 const PARTS: [&str; 8] = [
     "a ractor actor",
@@ -87,7 +94,7 @@ async fn play(role: String) -> Res<()> {
     }
 }
 
-/// Makes that many of one part for each number that it reads, and keeps them.
+/// For each number on the input, creates that many of one component, and keeps them.
 async fn part(number: usize) -> Res<()> {
     println!("up");
     let mut lines = lines();
@@ -126,7 +133,7 @@ async fn part(number: usize) -> Res<()> {
     Ok(())
 }
 
-/// A message of ractor, if the form for remote actors were elsewhere.
+/// A ractor message, if the serialized form for remote actors were boxed.
 type LeanMessage = (Option<Box<dyn Any + Send>>, Option<Box<SerializedMessage>>);
 
 fn many<T: Send + 'static>(count: usize, one: impl Fn() -> T) -> Box<dyn Send> {
@@ -183,7 +190,7 @@ fn way(shared: bool) -> &'static str {
     }
 }
 
-/// Players of one node, and their records on the two others.
+/// Measures the active players of one node, and their records on the two others.
 fn in_play(players: usize, shared: bool) -> Res<Vec<Row>> {
     let dir = tempfile::tempdir()?;
     eprintln!("{players} players in play, {}", way(shared));
@@ -214,7 +221,8 @@ fn in_play(players: usize, shared: bool) -> Res<Vec<Row>> {
     ])
 }
 
-/// Players at rest on three nodes, and then some of them awake: all processes together.
+/// Measures passivated players on three nodes, and then with some of them active. The figures are
+/// sums over all processes.
 fn at_rest(players: usize, awake: usize, shared: bool) -> Res<Vec<Row>> {
     let dir = tempfile::tempdir()?;
     let mode = Mode {
@@ -226,7 +234,7 @@ fn at_rest(players: usize, awake: usize, shared: bool) -> Res<Vec<Row>> {
     let before: u64 = fleet.resident()?.iter().sum();
     let mut made = 0;
     while made < players {
-        // One lot goes to rest while the next one is made.
+        // One batch is passivated while the next one is created.
         for node in 0..NODES {
             let to = (made + LOT).min(players);
             fleet.nodes[node]
@@ -240,7 +248,7 @@ fn at_rest(players: usize, awake: usize, shared: bool) -> Res<Vec<Row>> {
     for node in &mut fleet.nodes {
         node.process.order("rest", "resting")?;
     }
-    // The allocator gives back what it has no use for within moments.
+    // The allocator releases unused memory within moments.
     thread::sleep(SETTLE);
     let at_rest: u64 = fleet.resident()?.iter().sum();
     let share = awake / NODES;

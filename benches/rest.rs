@@ -1,5 +1,5 @@
-//! What nodes take that have nothing to do: each asks every other one for signs of life. And how long it takes until the others serve
-//! without one that was killed.
+//! Measures the CPU time of an idle cluster, in which each node sends heartbeats to every other.
+//! Also measures how long the others take to recover after one is killed.
 //!
 //! `cargo bench --bench rest [-- --nodes 3,10,20,50] [--seconds N] [--json]`
 
@@ -14,7 +14,7 @@ use support::Res;
 use support::fleet::{Fleet, Mode};
 use support::options::Options;
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -40,7 +40,8 @@ fn drive() -> Res<()> {
     Ok(())
 }
 
-/// How many processor cores the nodes take together, and the seconds until all copies are in place after a kill.
+/// Returns how many cores the nodes use together, and the seconds until all copies are in place
+/// after a kill.
 fn measure(nodes: usize, seconds: u64) -> Res<[f64; 2]> {
     let dir = tempfile::tempdir()?;
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, Mode::default())?;

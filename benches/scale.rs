@@ -1,51 +1,70 @@
-//! What a cluster costs when it changes: more nodes, more players, a node that joins, one that leaves, one that is
-//! killed; always under load.
+//! Measures membership changes under load (a join, a leave and a kill), for several numbers of
+//! nodes and of players.
 //!
-//! For each number of nodes and of players: the players are made evenly on all nodes, and clients inside of every node
-//! give rewards in closed loop, mostly to its own players, one in 16 to any. Then
+//! For each combination, the players are created evenly on all nodes. Clients inside every node
+//! give rewards in a closed loop, mostly to that node's players, and one in 16 to any player. Then:
 //!
 //! ```text
-//!   rate, p99 ──▶ a fresh node joins ──▶ it leaves again ──▶ kill -9 of a node ──▶ all copies are in place again
+//!   rate, p99 ──▶ a new node joins ──▶ it leaves ──▶ kill -9 of a node ──▶ all copies are in place
 //! ```
 //!
-//! `view` is the time until the last node had decided the new view, `heal` that from when the first one had it until the
-//! last one had all copies in place, `whole` the time of both together.
-//! `moved` are the records that went to another node, `share` their number per player; at a loss, they are those that
-//! had been on the lost node, as owner or as keeper. `bytes` is what loopback carried meanwhile, less what the rewards of that time cost
-//! before. `rate` is that of meanwhile, as a share of the rate before; `stall` the longest that a client of a node that
-//! went on waited, from the change until two seconds after it.
+//! The columns:
 //!
-//! In the end: the laws (least squares), and what they say of a hundred nodes.
+//! - `view`: the time until the last node had the new view.
+//! - `heal`: the repair time, from when the first node had the view until the last had all copies
+//!   in place.
+//! - `whole`: the time of both together.
+//! - `moved`: the records that went to another node. After a kill, these are the records that the
+//!   lost node had held, as owner or as keeper.
+//! - `share`: the moved records per player.
+//! - `bytes`: the loopback traffic during the change, less what the rewards of that time would have
+//!   cost before.
+//! - `rate`: the throughput during the change, as a share of that before.
+//! - `stall`: the longest latency of a client on a remaining node, from the change until two
+//!   seconds after it.
 //!
-//! # What bounds healing
+//! Finally it prints linear models (least squares), and extrapolates them to a hundred nodes.
 //!
-//! Both cores are busy, and clients keep about half of them (`src/protocol/part/pace.rs`): so it is processor time. The nodes share
-//! the cores, and each works with its share of threads, one at least. With a thread for each core in each node (`--threads 2`)
-//! threads of different nodes take the cores from each other, and what one node does passes from core to core: three nodes
-//! moved 393,000, 451,000 and 409,000 records a second after a kill, at 54, 46 and 42 % of the rate of rewards, with one
-//! thread each 579,000, 543,000 and 572,000 at 66, 57 and 68 % (10,000, 100,000 and 1,000,000 players; medians of four
-//! interleaved runs on two cores of a virtual AMD EPYC, 2026-11-30); with a join 264,000, 379,000 and 402,000 at 53, 48 and
-//! 48 %, and 316,000, 428,000 and 413,000 at 54, 52 and 52 %. The rate before was the same. (With 14 copies in a frame beside
-//! what clients wait for; 12 since.)
+//! # What limits repair
 //!
-//! After a kill with a million players (perf, cpu-clock, three nodes, two threads each) 27 % of the time went to copies: 10
-//! to looking at all slots after the view has changed, 8 to taking copies in, 5 to their acknowledgements, the rest to
-//! sending them. A look waits for memory: 64 slots are read at once, and each takes 250 ns all the same, most likely since
-//! each is in another page, of 4 KiB, and a virtual machine has two tables to look that up in. (Huge pages take a third
-//! more memory: see `Cargo.toml`.)
+//! CPU time: both cores are busy, and clients keep about half of them
+//! (`src/protocol/part/pace.rs`). The nodes share the cores, and each gets its share of threads, at
+//! least one. With a thread per core in each node (`--threads 2`), threads of different nodes
+//! preempt each other, and a node's work migrates between cores. The table shows the records that
+//! three nodes moved per second, and the share of the reward rate that remained:
 //!
-//! With two threads each a fifth of both cores is idle then, whatever is sent, and also when all copies are in place: the
-//! two nodes that are left answer each other in turn, and a trace of the scheduler shows both threads of a node on one
-//! core, waking each other, while the other core sleeps. Keeping each thread on a core of its own took a fifth of the
-//! rewards of three nodes, though. Copies in frames of their own, beside those of clients, a budget of copies for each
-//! reward, and frames of 4 KiB instead of 32 for several threads did not move more records for the rewards that they cost.
+//! | change | threads per node | 10,000 players | 100,000 players | 1,000,000 players |
+//! | --- | --- | --- | --- | --- |
+//! | kill | 2 | 393,000 at 54 % | 451,000 at 46 % | 409,000 at 42 % |
+//! | kill | 1 | 579,000 at 66 % | 543,000 at 57 % | 572,000 at 68 % |
+//! | join | 2 | 264,000 at 53 % | 379,000 at 48 % | 402,000 at 48 % |
+//! | join | 1 | 316,000 at 54 % | 428,000 at 52 % | 413,000 at 52 % |
 //!
-//! A part adapts to a new view a few slots at a time (`src/protocol/engine/slots/sweep.rs`). All at once, the longest wait of a client is
-//! twice as long: 41 ms instead of 19 with 100,000 players.
+//! These are medians of four interleaved runs on two cores of a virtual AMD EPYC (2026-11-30). The
+//! rate before the change was the same. A frame then had 14 repair copies beside the messages that
+//! clients wait for; it now has 12.
 //!
-//! `cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N] [--seconds N] [--threads N] [--json]
-//! [--shared] [--plot FILE.svg]`; `--in-flight` and `--threads` are per node; `--shared`: players share actors, so that a
-//! million of them fit into one machine.
+//! After a kill with a million players (perf, cpu-clock, three nodes, two threads each), 27 % of
+//! the time went to repair: 10 to sweeping all slots after the view change, 8 to receiving copies,
+//! 5 to their acknowledgements, and the remainder to sending them. The sweep is bound by memory
+//! latency: 64 slots are read at once, and each still takes 250 ns. The likely cause is TLB misses:
+//! each slot is in another 4 KiB page, and a virtual machine has nested page tables. (Huge pages
+//! take a third more memory: see `Cargo.toml`.)
+//!
+//! With two threads each, a fifth of both cores is then idle, whatever is sent, and also when all
+//! copies are in place. The two remaining nodes answer each other in turn. A scheduler trace shows
+//! both threads of a node on one core, waking each other, while the other core sleeps. Pinning each
+//! thread to its own core, however, cost three nodes a fifth of their rewards. Three other attempts
+//! did not move more records for the rewards that they cost: separate frames for repair copies, a
+//! budget of copies per reward, and frames of 4 KiB instead of 32 for several threads.
+//!
+//! A shard reconciles with a new view a few slots at a time (`src/protocol/engine/slots/sweep.rs`).
+//! Doing all at once doubles the longest client latency: 41 ms instead of 19 with 100,000 players.
+//!
+//! `cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N] [--seconds
+//! N] [--threads N] [--json] [--shared] [--plot
+//! FILE.svg]`. `--in-flight` and `--threads` are per node. With `--shared`, players share ractor
+//! actors, so that a million of them fit into one machine.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
@@ -62,11 +81,11 @@ use support::options::Options;
 use support::plot::{self, Chart, Line};
 use support::timeline::Window;
 
-/// Many small states and messages, as in the program.
+/// The allocator of the binary, which suits many small states and messages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How long a stall is looked for after a change.
+/// How long after a change stalls are still counted.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
@@ -80,13 +99,13 @@ struct Plan {
     players: usize,
     in_flight: usize,
     wait: Duration,
-    /// Whether players share actors.
+    /// Whether players share ractor actors.
     shared: bool,
-    /// How many threads each node works with.
+    /// How many threads each node has.
     threads: usize,
 }
 
-/// The cluster before anything changes.
+/// The figures of the cluster before any change.
 #[derive(Clone, Copy, Debug)]
 struct Calm {
     per_s: f64,
@@ -197,7 +216,8 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     course.fleet.wait()?;
     let to = Mark::now()?;
     course.row("join", from, to)?;
-    // Only now: to list all players keeps the nodes busy, and clients would wait for that.
+    // Count only now, because listing all players keeps the nodes busy, and would delay the
+    // clients.
     let fresh = &course.fleet.nodes[nodes].name.clone();
     let kept = course.fleet.census(fresh)?;
     let moved = kept.iter().map(|(_, kept)| kept).sum();
@@ -249,7 +269,7 @@ fn per_s(window: Window) -> f64 {
     window.answers as f64 * 1e6 / window.us as f64
 }
 
-/// One cluster, and what was seen of it so far.
+/// One cluster, and its results so far.
 struct Course {
     plan: Plan,
     fleet: Fleet,
@@ -289,7 +309,7 @@ impl Course {
         Ok(())
     }
 
-    /// So many records went to another node in the last change.
+    /// Records how many records moved to another node in the last change.
     fn moved(&mut self, moved: u64) {
         if let Some(row) = self.rows.last_mut() {
             row.moved = moved;
@@ -341,20 +361,20 @@ fn print(rows: &[Row]) {
     laws(rows);
 }
 
-/// The line through the points that misses them least: what it is at 0, and how much it grows.
+/// The least-squares line through the points, as intercept and slope.
 fn fit(points: &[(f64, f64)]) -> Option<(f64, f64)> {
     let n = points.len() as f64;
     let mean = |of: fn(&(f64, f64)) -> f64| points.iter().map(of).sum::<f64>() / n;
     let (x, y) = (mean(|p| p.0), mean(|p| p.1));
     let spread: f64 = points.iter().map(|p| (p.0 - x).powi(2)).sum();
     if spread == 0.0 {
-        return None; // one point, or all above each other
+        return None; // one point, or a vertical line
     }
     let slope = points.iter().map(|p| (p.0 - x) * (p.1 - y)).sum::<f64>() / spread;
     Some((y - slope * x, slope))
 }
 
-/// The healing of a cluster of a hundred nodes, and what it would hold.
+/// The size of the cluster to which the repair time is extrapolated.
 const LARGE_NODES: f64 = 100.0;
 const LARGE_PLAYERS: f64 = 100e6;
 
@@ -382,13 +402,14 @@ fn laws(rows: &[Row]) {
         if let Some((at_0, growth)) = fit(&of(|row| row.view_ms, |row| row.nodes as f64)) {
             println!("  the view is decided after {at_0:.1} ms + {growth:.2} ms per node");
         }
-        // All nodes of a run share this machine; there, each has one of its own, and a share of the records.
+        // In a run, all nodes share this machine. In the large cluster, each has its own machine,
+        // and a share of the records.
         let moved = match change {
             "join" => LARGE_PLAYERS / LARGE_NODES,
             _ => 2.0 * LARGE_PLAYERS / LARGE_NODES,
         };
         let (together, apart) = match change {
-            // One node takes all of them in, which is half of the work.
+            // One node receives all the records, which is half of the work.
             "join" => ("the one that joins", moved / 2.0),
             _ => ("each of the others", moved / (LARGE_NODES - 1.0)),
         };

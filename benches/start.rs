@@ -1,8 +1,9 @@
-//! Start and stop: `start.sh NAME` until its first prompt, in a terminal; and a node that leaves gracefully while the
-//! others ask for its players.
+//! Measures startup time, from `start.sh NAME` to its first prompt in a terminal. Also measures a
+//! graceful shutdown while the other nodes call the leaving node's players.
 //!
-//! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N] [--json]`; `--in-flight` is per node that
-//! stays, `--starts 0` leaves the starts out. A request that failed fails the bench.
+//! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N]
+//! [--json]`. `--in-flight` is per remaining node, and `--starts 0` skips the starts. A failed
+//! request fails the bench.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
@@ -18,13 +19,13 @@ use support::Res;
 use support::fleet::{Fleet, Mark, Mode};
 use support::options::Options;
 
-/// Many small states and messages, as in the program.
+/// The allocator of the binary, which suits many small states and messages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PATIENCE_MS: u64 = 600_000;
 const NODES: usize = 3;
-/// The clients ask that long before the node leaves, and after it has left.
+/// The clients run this long before the node leaves, and after it has left.
 const AROUND: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
@@ -71,7 +72,7 @@ fn start(times: usize) -> Res<Vec<f64>> {
     if times == 0 {
         return Ok(seconds);
     }
-    // The first may have to build.
+    // The first start may have to build, and is not counted.
     for number in 0..=times {
         eprintln!("start {number} of {times}");
         let dir = tempfile::tempdir()?;
@@ -81,7 +82,7 @@ fn start(times: usize) -> Res<Vec<f64>> {
             .env("TERM", "xterm")
             .env("STATEKEEPER_DATA", dir.path().join("run"));
         if number > 0 {
-            // Cargo wants the real one.
+            // Only the first start keeps the real `HOME`, which Cargo needs.
             command.env("HOME", dir.path());
         }
         let reading = Reading::new()
@@ -101,7 +102,7 @@ fn start(times: usize) -> Res<Vec<f64>> {
     Ok(seconds)
 }
 
-/// What a leave came to.
+/// The results of a leave.
 struct Left {
     left_s: f64,
     whole_s: f64,

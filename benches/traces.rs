@@ -1,5 +1,6 @@
-//! What spans cost a call. One client reads a player of a solo node, which is the cheapest call there is, always from inside a span with two
-//! fields. A subscriber is that of a whole process, so each has a process of its own; they are measured in turn.
+//! Measures the overhead of tracing spans on a call. One client reads a player of a solo node,
+//! which is the cheapest call, always from inside a span with two fields. A subscriber is global to
+//! its process, so each gets its own process. They are measured in turn.
 //!
 //! `cargo bench --bench traces [-- --repeat N]`
 
@@ -17,7 +18,7 @@ use support::process::{Process, lines};
 use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

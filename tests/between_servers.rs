@@ -1,4 +1,5 @@
-//! Servers that call other servers, and what their clients hear of that. Each test has a node of its own, without a network.
+//! Actors that call other actors, and how errors propagate to their clients. Each test has its own
+//! node, without a network.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
 use tokio::sync::watch;
 
-/// A purse with 100 coins. It takes its time while it is closed.
+/// A purse with 100 coins. Its handler waits while the purse is closed.
 struct Purse(Arc<watch::Sender<bool>>);
 
 #[derive(Serialize, Deserialize)]
@@ -34,7 +35,7 @@ impl GenServer for Purse {
     }
 }
 
-/// How a handler passes on the error of a call.
+/// How a handler propagates the error of a call.
 #[derive(Clone, Copy, Serialize, Deserialize, Debug)]
 enum Way {
     Plain,
@@ -58,7 +59,7 @@ struct Hall;
 enum Ask {
     /// Sells a seat under this number. Answers how many are sold.
     Sell(u64, Way, ReplyTo<usize>),
-    /// The same, with a timer.
+    /// Sells a seat later, from a timer.
     SellSoon(u64, ReplyTo<()>),
     Sold(ReplyTo<usize>),
     Delete(String, ReplyTo<bool>),
@@ -137,7 +138,7 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
     ];
     for (number, way) in (0..).zip(ways) {
         let hall = stage.hall().with_id(("order", number));
-        // The last one finds an empty purse.
+        // The last order finds an empty purse.
         let is_rich = number < 4;
         stage.purse.send_replace(false);
         let unknown = hall.call(|to| Ask::Sell(number, way, to)).await;
@@ -150,7 +151,7 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
         for _ in 0..2 {
             let sold = loop {
                 match hall.call(|to| Ask::Sell(number, way, to)).await {
-                    Err(CallError::Unknown { .. }) => {} // a slow machine
+                    Err(CallError::Unknown { .. }) => {} // On a slow machine.
                     sold => break sold,
                 }
             };
@@ -170,7 +171,7 @@ async fn a_timer_whose_handler_did_not_reach_another_server_rings_again() {
     let hall = stage.hall();
     assert_eq!(hall.call(|to| Ask::SellSoon(1, to)).await, Ok(()));
     let opened = async {
-        // The first one has given up by then.
+        // The first firing has timed out by then.
         tokio::time::sleep(Duration::from_millis(500)).await;
         stage.purse.send_replace(true);
     };
@@ -198,7 +199,7 @@ async fn a_deletion_with_an_id_counts_once() {
     assert_eq!(deletion.delete().await, Ok(true));
     assert_eq!(hall.call(Ask::Sold).await, Ok(0));
     assert_eq!(sell(2).await, Ok(1));
-    // It is called so often that the answer is forgotten, but not the id.
+    // Make so many calls that the reply leaves the dedup window, but the id is still remembered.
     for number in 0..100 {
         let read = hall.clone().with_id(("read", number));
         assert_eq!(read.call(Ask::Sold).await, Ok(1));
@@ -208,7 +209,7 @@ async fn a_deletion_with_an_id_counts_once() {
         assert!(matches!(late, Err(CallError::Answer(_))), "{late:?}");
     }
     assert_eq!(hall.call(Ask::Sold).await, Ok(1));
-    // A handler can delete another server, and not the one that waits for it.
+    // A handler can delete another actor, but not one that waits for the handler.
     let other = stage.node.server::<Hall>("arena");
     let delete = |name: &str| {
         let name = name.to_owned();

@@ -1,5 +1,6 @@
-//! Two people chat in real browsers while nodes are killed, those of their rooms and those that their browsers talk to. No line is
-//! lost, doubled or out of order, and both see the same.
+//! Two people chat in real browsers while nodes are killed, both the owners of their rooms and the
+//! nodes that their browsers connect to. No line is lost, duplicated or reordered, and both see the
+//! same.
 
 #[path = "../examples/chat/rooms.rs"]
 mod rooms;
@@ -25,15 +26,15 @@ use statekeeper::{Node, Status};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-/// This test.
+/// The path of this test.
 const TEST: &str = concat!(
     module_path!(),
     "::two_browsers_see_the_same_lines_while_nodes_are_killed"
 );
-/// How many lines each says. A room keeps 200 for a browser that was away.
+/// How many lines each person sends. A room keeps 200 for a browser that reconnects.
 const LINES: usize = 100;
 
-/// How long anything is waited for.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[test]
@@ -104,7 +105,7 @@ async fn chat(dir: &Path) -> Res<()> {
         browser.run(&talk).await?;
         people.push(browser);
     }
-    // The node of the first browser, and then, when that is back, the one of the second.
+    // Kill the node of the first browser and, when it is back, that of the second.
     for port in [ports[0], ports[1]] {
         cluster.kill(port)?;
         cluster.start(port)?;
@@ -167,11 +168,11 @@ async fn play(port: String) -> Res<()> {
     Ok(())
 }
 
-/// A browser with one page, driven over the DevTools protocol.
+/// A browser with one tab, driven over the DevTools protocol.
 struct Browser {
     process: Child,
     socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
-    /// The session with its page; empty before there is one.
+    /// The DevTools session of the tab. Empty until there is one.
     page: String,
     count: u64,
 }
@@ -193,7 +194,7 @@ impl Browser {
             "--remote-debugging-port=0",
         ]);
         if nix::unistd::Uid::effective().is_root() {
-            command.arg("--no-sandbox"); // it does not start as root otherwise
+            command.arg("--no-sandbox"); // Chromium does not start as root otherwise.
         }
         command.arg(format!("--user-data-dir={}", dir.display()));
         command.arg(format!("http://localhost:{port}/room?name=kitchen"));
@@ -238,7 +239,7 @@ impl Browser {
         Ok(browser)
     }
 
-    /// Evaluates an expression in the page.
+    /// Evaluates an expression in the tab.
     async fn run(&mut self, expression: &str) -> Res<Value> {
         let params = json!({ "expression": expression, "returnByValue": true });
         let answer = self.command("Runtime.evaluate", params).await?;
@@ -269,7 +270,7 @@ impl Drop for Browser {
     }
 }
 
-/// Connects to the browser with that folder.
+/// Connects to the browser with that profile directory.
 async fn driver(dir: &Path) -> Res<WebSocketStream<MaybeTlsStream<TcpStream>>> {
     let address = std::fs::read_to_string(dir.join("DevToolsActivePort"))?;
     let (port, path) = address.split_once('\n').ok_or("no path yet")?;

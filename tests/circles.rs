@@ -1,4 +1,5 @@
-//! Servers that call each other at the same moment. One of them is told so, and the others go on.
+//! Deadlock detection: of actors that call each other in a cycle, one gets an error, and the others
+//! continue.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,19 +9,19 @@ use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
 use tokio::sync::Barrier;
 
-/// Without an answer by then, a call fails with another error.
+/// A call that is not answered by then fails with another error.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A desk that passes notes on. All handlers begin their calls in the same moment.
+/// An actor that passes notes on. All handlers begin their calls at the same moment.
 struct Desk {
     together: Arc<Barrier>,
-    /// In place of the context, as in a program that has its node in a static.
+    /// Used instead of the context, as in an application that keeps its node in a static.
     node: Arc<OnceLock<Node>>,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// Puts a note here, and another one at each of the next desks. Answers how many are here.
+    /// Puts a note here, and one on each of the next desks. Replies with the number of notes here.
     Pass {
         next: Vec<String>,
         /// Whether the handler waits for the others first.
@@ -71,7 +72,7 @@ impl GenServer for Desk {
                     past_context,
                     here,
                 };
-                // The retries must not keep the circle closed.
+                // The retries must not keep the deadlock alive.
                 to.timeout(PATIENCE)
                     .retry_for(2 * PATIENCE)
                     .call(pass)
@@ -92,7 +93,8 @@ fn desks(together: usize) -> (Desk, Arc<OnceLock<Node>>) {
     (desk, node)
 }
 
-/// Each of `count` desks passes a note to the next one, and the last one to the first. Returns what the clients hear.
+/// Each of `count` desks passes a note to the next one, and the last one to the first. Returns the
+/// clients' results, and the number of notes on each desk.
 async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>>, Vec<usize>) {
     let (desk, node) = desks(count);
     let started = Node::builder("test").register(desk).solo().start().await;
@@ -127,7 +129,7 @@ async fn of_servers_that_wait_for_each_other_one_is_told_so_and_the_others_go_on
                 .collect();
             assert!(refused.len() == 1, "{count}, {past_context}: {heard:?}");
             assert_eq!(heard.iter().flatten().count(), count - 1);
-            // Its call was not carried out, and it took its own note back.
+            // The refused desk's call was not executed, and its own note was rolled back.
             let refused = refused[0];
             for (at, notes) in notes.into_iter().enumerate() {
                 let own = usize::from(at != refused);
@@ -138,13 +140,13 @@ async fn of_servers_that_wait_for_each_other_one_is_told_so_and_the_others_go_on
     }
 }
 
-/// The call from a to b is being handled, and cannot be refused: only those that wait in queues.
+/// The call from a to b is being handled, so it cannot be aborted. Only queued calls can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_circle_ends_also_if_some_of_its_calls_are_being_handled() {
     let (desk, node) = desks(2);
     let started = Node::builder("test").register(desk).solo().start().await;
     let started = node.get_or_init(|| started.expect("a node"));
-    // The numbers of the calls are random. Each of them is the greatest in some rounds.
+    // The numbers of the calls are random, so each call has the greatest one in some rounds.
     for round in 0..20 {
         let pass = async |from: &str, next: &[&str]| {
             let next = next.iter().map(|desk| format!("{desk}{round}")).collect();

@@ -1,4 +1,5 @@
-//! `testing::Cluster`, as a user tests servers with it: several nodes in this process, which are killed, cut off and started again.
+//! `testing::Cluster`, as a user tests actors with it: several nodes in this process, which are
+//! killed, partitioned and restarted.
 
 use std::collections::HashMap;
 use std::env::temp_dir;
@@ -54,7 +55,8 @@ async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
     let server = server.with_id(rand::random::<u64>());
     loop {
         match server.call(|to| Add(n, to)).await {
-            // On a busy machine, nodes that live are taken for lost as well. Under its id, the call counts once.
+            // On a busy machine, live nodes may be evicted as well. The id makes the retry
+            // idempotent.
             Err(CallError::Suspended(_) | CallError::Lost | CallError::Unknown { .. }) => {
                 sleep(Duration::from_millis(5)).await;
             }
@@ -80,7 +82,8 @@ async fn a_node_between_two_that_are_cut_off_from_each_other_comes_back() -> Res
     Ok(())
 }
 
-/// The calls begin at several moments in the life of a node at rest, whose clocks tick less often.
+/// The calls begin at various moments of an idle node's tick period, which is longer than that of a
+/// busy node.
 #[tokio::test]
 async fn no_call_is_given_up_before_its_time() -> Res {
     let cluster = counters(2).await?;
@@ -141,13 +144,13 @@ async fn a_node_that_is_cut_off_answers_nobody_and_comes_back() -> Res {
     assert!(answer.is_err(), "{answer:?}");
     cluster.heal();
     cluster.ready().await?;
-    // Whether that call was carried out, nobody knows.
+    // The outcome of that call is unknown.
     let total = add(&cluster, 0, 1).await?;
     assert!(total == 3 || total == 13, "{total}");
     Ok(())
 }
 
-/// Adds when the test lets it.
+/// Adds when the test allows it.
 struct Slow {
     begun: Arc<AtomicUsize>,
     goes_on: Arc<Semaphore>,
@@ -210,7 +213,7 @@ async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
     Ok(())
 }
 
-/// Has a bug: what it counts is in the memory of its node, and not in its state.
+/// Has a deliberate bug: it keeps its count in the memory of its node, and not in its state.
 #[derive(Default)]
 struct Forgetful(Mutex<HashMap<String, u64>>);
 
@@ -236,7 +239,7 @@ impl GenServer for Forgetful {
     }
 }
 
-/// What a user would write: the answers do not depend on a lost node.
+/// A test as a user would write it: the answers must not depend on a lost node.
 async fn counts_on<G: GenServer<Call = Add>>(server: fn() -> G) -> Result<bool, BoxError> {
     let cluster = Cluster::start(3, move |config| Node::builder(config).register(server()));
     let cluster = cluster.await?;
@@ -287,11 +290,11 @@ async fn clusters_live_side_by_side() -> Res {
 fn a_cluster_outlives_no_runtime_and_leaves_nothing_behind() -> Res {
     for _ in 0..2 {
         let cluster = Runtime::new()?.block_on(counters(2))?;
-        // The runtime in which it was started has ended. Its nodes have their own.
+        // The runtime that started the cluster has ended. The nodes have their own.
         let addr = cluster.node(0).addr();
         assert_eq!(Runtime::new()?.block_on(add(&cluster, 0, 1))?, 1);
         drop(cluster);
-        // A process that another test starts just now has a copy of the socket, until its program is loaded.
+        // A process that another test has just forked holds a copy of the socket until it execs.
         crate::support::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
         let ip = addr.ip().to_string();
         let files = fs::read_dir(temp_dir())?.filter_map(Result::ok);

@@ -1,4 +1,5 @@
-//! Refusals, time, retries, names and streams of answers, as the hall of a theatre uses them.
+//! Tests of refusals, timers, retries, key listing and `follow`, with a theatre hall as the example
+//! actor.
 
 mod following;
 mod names;
@@ -25,12 +26,12 @@ type Res = Result<(), BoxError>;
 const MOMENT: Duration = Duration::from_millis(20);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// All nodes of a test share one.
+/// The actor type. All nodes of a test share its data.
 #[derive(Clone, Default)]
 struct Hall {
     /// The time that each run of `Stall`, `Round` and `Ask` saw.
     runs: Arc<Mutex<Vec<SystemTime>>>,
-    /// Whether `Stall` goes on.
+    /// Whether `Stall` may proceed.
     is_open: Arc<AtomicBool>,
 }
 
@@ -48,17 +49,17 @@ enum Refusal {
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// Takes all of these seats, or none. Each gets a timer, and a note in the hall "office".
+    /// Takes all of these seats, or none. Each seat gets a timer, and a note in the hall "office".
     Take(Vec<u32>, ReplyTo<Result<usize, Refusal>>),
     Taken(ReplyTo<Result<usize, Refusal>>),
     Show(ReplyTo<Seats>),
     Set(Vec<(String, When)>, ReplyTo<SystemTime>),
     Note(String),
-    /// Of three rounds, one fails, one panics, and one makes a note.
+    /// Of every three runs, one fails, one panics, and one adds a note.
     Round,
-    /// Calls a server that nobody hosts.
+    /// Calls an actor type that no node hosts.
     Ask,
-    /// Waits until the hall is open, and makes a note.
+    /// Waits until the hall is open, and adds a note.
     Stall(ReplyTo<SystemTime>),
     Fail(ReplyTo<()>),
 }
@@ -177,7 +178,7 @@ impl Hall {
             .await?)
     }
 
-    /// Three nodes. The first one has the opera.
+    /// Starts three nodes. The first one owns the opera.
     async fn cluster(&self) -> Result<Cluster, BoxError> {
         let hall = self.clone();
         let cluster = Cluster::start(3, move |config| {
@@ -202,7 +203,7 @@ async fn take(hall: &Server<Hall>, seats: &[u32]) -> Result<usize, Refusal> {
     answer.expect("the hall answers")
 }
 
-/// Waits until the hall has so many notes.
+/// Waits until the hall has that many notes.
 async fn notes(hall: &Server<Hall>, count: usize) -> Result<Vec<(String, SystemTime)>, BoxError> {
     let mut states = hall.follow(Call::Show);
     let enough = async {

@@ -1,5 +1,6 @@
-//! Handlers that take their time, with actors of their own and without: their players do not go to rest, nobody waits behind them
-//! for ever, and a node leaves all the same. And server types that choose who may begin.
+//! Slow handlers, with dedicated and with shared ractor actors: a busy actor is not passivated,
+//! calls behind it time out, and its node can still leave. Also actor types whose `init` refuses a
+//! key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,31 +16,31 @@ use tokio::time::{sleep, timeout};
 
 type Res<T> = Result<T, BoxError>;
 
-/// How long anything is waited for.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// The pause between two looks at something.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(5);
-/// When players go to rest.
+/// The idle timeout for passivation.
 const IDLE: Duration = Duration::from_millis(200);
 
-/// What the handlers of a scenario share with it.
+/// The state that a scenario shares with its handlers.
 struct Course {
-    /// How many slow calls were begun.
+    /// How many slow calls have begun.
     begun: AtomicUsize,
-    /// A slow call waits for one of these.
+    /// A slow call waits for one of these permits.
     permits: Semaphore,
-    /// Nobody new may begin.
+    /// Whether `init` refuses new actors.
     closed: AtomicBool,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Call {
     Add(u64, ReplyTo<u64>),
-    /// Adds 1 when it may.
+    /// Adds 1 once it gets a permit.
     Slow(ReplyTo<u64>),
 }
 
-/// With actors of their own, or without.
+/// The actor type. With `TOGETHER`, its actors share ractor actors.
 struct Slow<const TOGETHER: bool>(Arc<Course>);
 
 impl<const TOGETHER: bool> GenServer for Slow<TOGETHER> {
@@ -66,7 +67,7 @@ impl<const TOGETHER: bool> GenServer for Slow<TOGETHER> {
                 self.0.begun.fetch_add(1, Ordering::SeqCst);
                 let permit = self.0.permits.acquire().await;
                 permit?.forget();
-                // Also while the node leaves.
+                // This call must succeed also while the node leaves.
                 let witness = cx.server::<Self>("witness");
                 witness.call(|to| Call::Add(1, to)).await?;
                 (1, to)
@@ -85,7 +86,7 @@ struct Scene<const TOGETHER: bool> {
 }
 
 impl<const TOGETHER: bool> Scene<TOGETHER> {
-    /// `idle` zero: nobody goes to rest.
+    /// An `idle` of zero disables passivation.
     async fn begin(call_timeout: Duration, idle: Duration) -> Res<Self> {
         let course = Arc::new(Course {
             begun: AtomicUsize::new(0),
@@ -103,7 +104,8 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
         });
         let cluster = cluster.await?;
         let slow = cluster.node(0).server::<Slow<TOGETHER>>("slow");
-        // The first call creates the server on this node. The next ones go to it past its part.
+        // The first call creates the actor on this node. Later calls go to it directly, bypassing
+        // its shard.
         assert_eq!(slow.call(|to| Call::Add(5, to)).await?, 5);
         let slow = tokio::spawn(async move { slow.call(Call::Slow).await });
         while course.begun.load(Ordering::SeqCst) == 0 {
@@ -121,7 +123,7 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
         server.call(|to| Call::Add(n, to)).await
     }
 
-    /// Slow calls may go on.
+    /// Lets the slow calls proceed.
     fn let_go(&self) {
         self.course.permits.add_permits(10);
     }
@@ -131,7 +133,7 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
         Ok(here.iter().any(|player| player.key == key))
     }
 
-    /// Waits until a player is at rest.
+    /// Waits until an actor is passivated.
     async fn rests(&self, key: &str) -> Res<()> {
         while self.resides(key).await? {
             sleep(LOOK).await;
@@ -140,7 +142,7 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
     }
 }
 
-/// Tests that run with actors of their own, and then without.
+/// Defines tests that run with dedicated ractor actors, and then with shared ones.
 macro_rules! scenes {
     ($($test:ident: $scene:ident,)*) => {$(
         #[tokio::test]
@@ -160,7 +162,7 @@ scenes! {
 
 async fn at_work<const TOGETHER: bool>() -> Res<()> {
     let mut scene = Scene::<TOGETHER>::begin(PATIENCE, IDLE).await?;
-    // Another one shows that its time to rest has come.
+    // The passivation of another actor shows that the idle timeout has passed.
     assert_eq!(scene.add("idle", 1).await?, 1);
     scene.rests("idle").await?;
     assert!(scene.resides("slow").await?, "it is at work");
@@ -182,7 +184,8 @@ async fn given_up<const TOGETHER: bool>() -> Res<()> {
     }
     let slow = (&mut scene.slow).await?;
     assert!(matches!(slow, Err(CallError::Unknown { .. })));
-    // Their outcome is unknown, and open: the successor handles those that waited, once. The slow one is gone.
+    // These calls have unknown outcomes, and are still queued. The restarted actor handles each of
+    // them once. The slow call is dropped.
     let node = scene.cluster.node(0);
     assert!(node.kill::<Slow<TOGETHER>>("slow").await?);
     scene.let_go();
@@ -202,7 +205,7 @@ async fn leaving<const TOGETHER: bool>() -> Res<()> {
     let scene = Scene::<TOGETHER>::begin(PATIENCE, Duration::ZERO).await?;
     let leaver = scene.cluster.node(0);
     let leave = tokio::spawn(async move { leaver.leave().await });
-    // Others are turned away meanwhile, at once.
+    // Meanwhile, new calls are refused at once.
     while !matches!(scene.add("other", 1).await, Err(CallError::Leaving)) {}
     scene.let_go();
     leave.await??;

@@ -1,6 +1,6 @@
-//! Interleavings of a few threads over the shared state of the actors, with all that the memory model allows: `loom` runs each
-//! scene once for every way in which three switches between the threads can come at any moment. The files are those of the
-//! program, with loom's locks and atomics in place of the usual ones.
+//! Concurrency tests of the runtime's shared state, under all that the memory model allows. `loom`
+//! runs each scenario once for every interleaving with up to three preemptions. The source files
+//! are those of the library, with loom's locks and atomics in place of the usual ones.
 
 /// In place of `src/sync.rs`.
 mod sync {
@@ -40,7 +40,7 @@ fn explore(scene: impl Fn() + Sync + Send + 'static) {
     model.check(scene);
 }
 
-/// Reads as the driver of a part does.
+/// Drains the inbox as the driver of a shard does.
 fn read(batch: &Batch<u8>, read: &mut Vec<u8>) {
     let mut items = Vec::new();
     while batch.take(&mut items) {
@@ -48,7 +48,7 @@ fn read(batch: &Batch<u8>, read: &mut Vec<u8>) {
     }
 }
 
-/// Whoever puts an item either reads it, or finds somebody who will.
+/// No lost wakeup: a thread that puts an item either reads it, or finds another reader that will.
 #[test]
 fn no_item_is_left_in_the_inbox_of_a_part_that_sleeps() {
     explore(|| {
@@ -75,10 +75,10 @@ fn no_item_is_left_in_the_inbox_of_a_part_that_sleeps() {
     });
 }
 
-/// A server is the list of the calls that it handled.
+/// An actor whose state is the list of the calls that it has handled.
 type Server = Turns<Vec<u8>, u8, ()>;
 
-/// Runs the queue as a task of the part does.
+/// Runs the queue as a task of the shard does.
 fn run(server: &Server) {
     while let Some((mut handled, call)) = server.next() {
         handled.push(call);
@@ -86,7 +86,8 @@ fn run(server: &Server) {
     }
 }
 
-/// The part queues calls, while a client calls past it. Each call is handled once, those of the part in order.
+/// The shard queues calls, while a client calls the actor directly. Each call is handled once, and
+/// those of the shard in order.
 #[test]
 fn every_call_of_a_server_is_handled_once_and_in_order() {
     explore(|| {
@@ -94,7 +95,7 @@ fn every_call_of_a_server_is_handled_once_and_in_order() {
         let of_client = Arc::clone(&server);
         let client = thread::spawn(move || {
             let Some(mut handled) = of_client.take_idle() else {
-                // The client leaves the call to the part.
+                // The client leaves the call to the shard.
                 return false;
             };
             handled.push(9);
@@ -117,7 +118,8 @@ fn every_call_of_a_server_is_handled_once_and_in_order() {
     });
 }
 
-/// A server is killed while its handler waits: either the task goes on, or who killed it learns what it did.
+/// An actor is killed while its handler waits. Either the task continues, or the killer gets the
+/// waiting call back, never both.
 #[test]
 fn a_handler_that_waits_is_ended_or_goes_on_and_not_both() {
     explore(|| {

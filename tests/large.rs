@@ -1,4 +1,4 @@
-//! States and answers of the greatest length, through any node.
+//! States and replies of the maximum size, through any node.
 
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Timings;
@@ -14,9 +14,9 @@ const LEN: usize = VALUE_BYTES_MAX - 64;
 #[derive(Serialize, Deserialize)]
 enum Call {
     Read(ReplyTo<String>),
-    /// Keeps this text, and answers with the one before.
+    /// Stores this text, and replies with the previous one.
     Swap(String, ReplyTo<String>),
-    /// Changes a letter, and answers how often that happened.
+    /// Changes a letter, and replies with the number of edits so far.
     Edit(ReplyTo<usize>),
 }
 
@@ -53,7 +53,7 @@ fn text(letter: &str) -> String {
     format!("{}{}", "-".repeat(100), letter.repeat(LEN - 100))
 }
 
-/// What a client of one node does with the server of another one.
+/// The calls that a client makes to an actor, which may be on another node.
 async fn use_it(server: Server<Text>, letter: &str) {
     let (first, long) = (
         server.clone().with_id("first"),
@@ -66,7 +66,7 @@ async fn use_it(server: Server<Text>, letter: &str) {
     for _ in 0..3 {
         assert_eq!(server.call(Call::Read).await, Ok(text(letter)));
     }
-    // Long answers for others cost nobody his retry.
+    // Large replies to other calls do not evict these replies from the dedup window.
     assert_eq!(first.call(Call::Edit).await, edits);
     assert_eq!(
         long.call(|to| Call::Swap(String::new(), to)).await,
@@ -78,7 +78,7 @@ async fn use_it(server: Server<Text>, letter: &str) {
 async fn a_state_and_an_answer_of_the_greatest_length_pass_through_any_node() -> Result<(), BoxError>
 {
     let cluster = Cluster::start(3, |mut config| {
-        // No call may fail, also if the machine is busy.
+        // No call may fail, even if the machine is busy.
         config.timings = Timings::default();
         config.call_timeout = PATIENCE;
         Node::builder(config).register(Text)
@@ -90,7 +90,7 @@ async fn a_state_and_an_answer_of_the_greatest_length_pass_through_any_node() ->
         let made = own.call(|to| Call::Swap(text(name), to)).await;
         assert_eq!(made, Ok(String::new()));
     }
-    // The first one lives on the node of the client.
+    // The first actor lives on the node of the client.
     for name in &names[at_depth(2, 0, 0)..] {
         use_it(cluster.node(0).server(name), name).await;
     }

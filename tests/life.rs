@@ -1,6 +1,8 @@
-//! The life of a node as a program that uses the library sees it: how it starts, why it stops, and what is left of it.
+//! The lifecycle of a node as an application sees it: startup, shutdown, panic isolation, and
+//! cleanup.
 //!
-//! A process runs one node at a time, so that each test starts itself again in a process, and a sandbox, of its own.
+//! A process runs one node at a time, so each test re-executes itself in its own process and
+//! sandbox.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -25,12 +27,12 @@ use statekeeper::{
 };
 use tokio::runtime;
 
-/// Tells a process that it is to run the test itself.
+/// The variable that tells a child process to run the body of the test.
 const INSIDE: &str = "STATEKEEPER_LIFE_INSIDE";
-/// The directory where names are claimed.
+/// The variable for the data directory, where node names are claimed.
 const DATA_DIR: &str = "STATEKEEPER_DATA";
 
-/// Runs the test of that name in a process of its own, with one thread for all that the node does.
+/// Runs the test of that name in its own process, with one worker thread for the whole node.
 #[track_caller]
 fn alone(name: &str, test: impl Future<Output = ()>) {
     if std::env::var_os(INSIDE).is_some() {
@@ -63,7 +65,7 @@ enum Call {
 
 /// Adds numbers.
 struct Sums {
-    /// Shows how long the server type lives.
+    /// Shows when the actor type is dropped.
     _held: Arc<()>,
 }
 
@@ -106,12 +108,12 @@ async fn add(node: &Node, key: &str) -> Result<u64, CallError> {
     node.server::<Sums>(key).call(|to| Call::Add(1, to)).await
 }
 
-/// A node that nobody is connected to.
+/// Starts a node, without connecting it.
 async fn start(name: &str) -> Node {
     builder(name).start().await.expect("a node")
 }
 
-/// Another process, which keeps the copies of what lives in this one.
+/// Starts another process, which keeps the backups of this node's actors.
 async fn with_keeper(node: &Node) -> Killed {
     let mut keeper = Command::new(PROGRAM);
     keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
@@ -123,8 +125,8 @@ async fn with_keeper(node: &Node) -> Killed {
     keeper
 }
 
-/// The actors of the node's inside: the roots and their children. (Those below are restarted by who started them, or are
-/// players.)
+/// The node's internal ractor actors: the roots and their children. (Deeper ones are restarted by
+/// their supervisors, or run the application's actors.)
 fn inside() -> Vec<ActorCell> {
     let is_near_top = |actor: &ActorCell| {
         let above = actor.try_get_supervisor();
@@ -160,7 +162,7 @@ fn a_node_stops_when_any_actor_of_its_inside_ends_and_another_can_start() {
         loop {
             let node = start("a").await;
             let actors = inside();
-            // The root, the membership, the parts of the key space, and the lookout for remotable actors.
+            // The root, the membership, the shards, and the watcher of remotable ractor actors.
             assert!(actors.len() > 5, "{actors:?}");
             let Some(actor) = actors.get(ended / 2) else {
                 break;
@@ -227,7 +229,7 @@ fn a_node_that_has_stopped_leaves_nothing_in_memory() {
 #[test]
 fn a_start_that_failed_leaves_nothing_behind() {
     alone("a_start_that_failed_leaves_nothing_behind", async {
-        // The disk is full when the node writes where it listens.
+        // The disk is full when the node writes its listen address.
         let record = record_of("a");
         std::os::unix::fs::symlink("/dev/full", &record).expect("a link");
         let failed = builder("a").start().await;
@@ -242,7 +244,7 @@ fn a_start_that_failed_leaves_nothing_behind() {
 fn a_start_that_was_given_up_leaves_nothing_behind() {
     alone("a_start_that_was_given_up_leaves_nothing_behind", async {
         assert!(builder("a").start().now_or_never().is_none());
-        // Whatever it had begun ends by itself.
+        // Whatever the dropped start had begun is cleaned up in the background.
         while builder("a").start().await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -256,7 +258,7 @@ fn a_start_that_waits_for_its_name_lets_other_tasks_go_on() {
         let other = File::create(record_of("a")).expect("a record");
         other.lock().expect("nobody has it");
         let mut starting = pin!(tokio::spawn(builder("a").start()));
-        // There is one thread: this task has its turn after the other has begun.
+        // There is one thread, so this task runs after the other has begun.
         tokio::spawn(async {}).await.expect("it runs");
         assert!(starting.as_mut().now_or_never().is_none());
         let refused = starting.await.expect("it does not panic");
@@ -299,7 +301,7 @@ fn the_report_of_a_crash_has_its_message_whoever_has_the_panic_hook() {
     });
 }
 
-/// Its destructor blocks until it is let go.
+/// A state whose destructor blocks until the test releases it.
 #[derive(Serialize, Deserialize)]
 struct Stubborn(u64);
 
@@ -347,7 +349,8 @@ fn a_destructor_that_blocks_holds_nobody_up() {
         while !IS_DROPPED.load(SeqCst) {
             thread::yield_now();
         }
-        // The state before is not dropped yet, and there is one thread for actors and the network.
+        // The previous state is still being dropped, and there is only one thread for actors and
+        // the network.
         assert_eq!(
             node.server::<Stubborn>("one").call(|to| (1, to)).await,
             Ok(2)
@@ -357,19 +360,19 @@ fn a_destructor_that_blocks_holds_nobody_up() {
     });
 }
 
-/// Panics wherever a node runs the code of an application.
+/// Panics wherever a node runs application code.
 struct Hostile;
 
 /// Panics when it is dropped.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
 struct Trap(u64);
 
-/// Whether traps are set. A test has a process of its own.
+/// Whether the traps panic. A static is safe, since each test has its own process.
 static IS_SET: AtomicBool = AtomicBool::new(false);
 
 impl Drop for Trap {
     fn drop(&mut self) {
-        // A second panic while a thread unwinds ends the process, whoever catches the first.
+        // A second panic during unwinding aborts the process, even if the first one is caught.
         assert!(!IS_SET.load(SeqCst) || thread::panicking(), "a trap");
     }
 }
@@ -380,7 +383,7 @@ impl Drop for Hostile {
     }
 }
 
-/// Wakes nobody.
+/// A waker that panics.
 struct Unwoken;
 
 static WAS_WOKEN: AtomicBool = AtomicBool::new(false);
@@ -392,7 +395,7 @@ impl std::task::Wake for Unwoken {
     }
 }
 
-/// An error that cannot be shown.
+/// An error whose `Display` panics.
 #[derive(Debug)]
 struct Unshown;
 
@@ -404,7 +407,7 @@ impl std::fmt::Display for Unshown {
 
 impl std::error::Error for Unshown {}
 
-/// A value that panics when it is written, or when it is read.
+/// A value that panics when it is serialized, or when it is deserialized.
 #[derive(Clone, Copy)]
 enum Unwritten {
     Write,
@@ -491,10 +494,10 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert!(server.call(Attack::Answer).await.is_err());
             let unread = server.call(|to| Attack::Call(Unwritten::Read, to));
             assert!(unread.await.is_err());
-            // An executor whose tasks cannot be woken waits for an answer.
+            // A task whose waker panics waits for an answer.
             let mut context = std::task::Context::from_waker(&broken);
             let slow = node.server::<Sums>("slow");
-            // On a busy machine the answer may be there at the first look.
+            // On a busy machine the answer may be ready at the first poll.
             let waiting = loop {
                 let mut call = Box::pin(slow.call(|to| Call::Add(1, to)));
                 if call.as_mut().poll(&mut context).is_pending() {
@@ -518,7 +521,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert_eq!(add(&node, "other").await, Ok(round));
         }
         assert_eq!(node.leave().await, Ok(()));
-        // The last handle drops the server types, in the task of the application.
+        // The last handle drops the actor types, in the application's task.
         let dropped = std::panic::AssertUnwindSafe(async { drop((node, server)) });
         let _ = dropped.catch_unwind().await;
         start("a").await;

@@ -1,15 +1,17 @@
-//! All tests of whole parts and whole programs, as one program: what they share is compiled once, and they run side by side.
+//! All integration and end-to-end tests, as one executable: their shared code is compiled once, and
+//! they run in parallel.
 //!
 //! ```text
 //!   cargo test --test all                     all of them
 //!   cargo test --test all processes::         those of one module
 //! ```
-//! The tests of single rules are beside these rules, in `src`. Beside this program, `rules` has the tests that must run alike each time,
-//! `budget` counts what it allocates, and `interleavings` has locks of its own.
+//! The unit tests of single rules are beside those rules, in `src`. There are three other test
+//! executables: `rules` has the tests that must be deterministic, `budget` has a counting
+//! allocator, and `interleavings` has loom's locks.
 
 mod support;
 
-// The library, in programs of its own.
+// The library, as applications use it.
 mod between_servers;
 mod chat;
 mod circles;
@@ -31,7 +33,7 @@ mod shop;
 mod simulated;
 mod upgrade;
 
-// The node program.
+// The binary.
 mod chaos;
 mod processes;
 mod releases;

@@ -1,4 +1,5 @@
-//! Clusters that run out of memory. Their nodes share this process, so each goes by its own counts; `benches/capacity` has real limits.
+//! Clusters that run out of memory. Their nodes share this process, so each relies on its own
+//! accounting. `benches/capacity` tests real limits.
 
 mod failover;
 
@@ -28,11 +29,11 @@ struct Text;
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// Replaces the text by so many of this letter.
+    /// Replaces the text by that many copies of this letter.
     Set(char, usize, ReplyTo<()>),
     /// Answers with the first letter and the length.
     Read(ReplyTo<(Option<char>, usize)>),
-    /// Answers with so many letters of the text.
+    /// Answers with that many letters of the text.
     Quote(usize, ReplyTo<String>),
     /// Doubles the text in a moment.
     DoubleLater(ReplyTo<()>),
@@ -57,7 +58,7 @@ impl GenServer for Text {
             Call::Read(to) => Ok(to.reply(&(text.chars().next(), text.len()))?.unchanged()),
             Call::Quote(bytes, to) => Ok(to.reply(&text[..bytes].to_owned())?.unchanged()),
             Call::DoubleLater(to) => {
-                // The timer takes the place of these letters.
+                // Make room for the timer in the state.
                 text.truncate(BYTES - 1_000);
                 cx.timer("double")
                     .after(Duration::from_millis(10), Call::Double)?;
@@ -79,7 +80,7 @@ fn text(node: &Node, number: usize) -> Server<Text> {
     node.server::<Text>(&number.to_string())
 }
 
-/// Writes a text, and tries again while the writes only come too fast.
+/// Writes a text, and retries while the node is overloaded.
 async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), CallError> {
     let began = Instant::now();
     loop {
@@ -100,7 +101,8 @@ fn has_alarm(node: &Node, kind: AlarmKind) -> bool {
     node.alarms().iter().any(|alarm| alarm.kind == kind)
 }
 
-/// Creates texts through these nodes until twenty in a row are refused. Returns the numbers of those that exist, and of the others.
+/// Creates texts through these nodes until twenty in a row are refused. Returns the numbers of the
+/// stored texts, and of the refused ones.
 async fn fill(nodes: &[Node]) -> (Vec<usize>, Vec<usize>) {
     let (mut stored, mut refused) = (Vec::new(), Vec::new());
     for number in 0.. {
@@ -111,7 +113,7 @@ async fn fill(nodes: &[Node]) -> (Vec<usize>, Vec<usize>) {
         match set(&text(&nodes[number % nodes.len()], number), 'a', BYTES).await {
             Ok(()) => stored.push(number),
             Err(CallError::Full) => refused.push(number),
-            // On a busy machine a refusal may meet a retry. This text is not used again.
+            // On a busy machine a refusal may race with a retry. This text is not used again.
             Err(error) => assert_eq!(error.outcome(), Outcome::Unknown, "{error}"),
         }
         if stored.last().is_some_and(|last| number >= last + 20) {
@@ -121,7 +123,7 @@ async fn fill(nodes: &[Node]) -> (Vec<usize>, Vec<usize>) {
     (stored, refused)
 }
 
-/// Reads all these texts through these nodes, and checks that no node passes its budget meanwhile.
+/// Reads all these texts through these nodes, and checks that no node exceeds its budget meanwhile.
 async fn read_all(nodes: &[Node], numbers: &[usize]) -> Res {
     let read =
         |number: usize| async move { read(&text(&nodes[number % nodes.len()], number)).await };
@@ -205,7 +207,7 @@ async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
     let (stored, _) = fill(&nodes).await;
     for (round, node) in nodes.iter().enumerate() {
         for number in &stored {
-            // Without an id, only the id of a forwarded call is remembered.
+            // Without a client id, only forwarded calls enter the dedup window.
             let retries = if round == 0 { PATIENCE } else { Duration::ZERO };
             let text = text(node, *number).retry_for(retries);
             assert_eq!(text.call(|to| Call::Quote(60_000, to)).await?.len(), 60_000);
@@ -255,7 +257,7 @@ async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_f
     })
     .await;
 
-    // Now all that is left comes from the keeper.
+    // After this restart, all remaining data comes from the keeper.
     cluster.restart(0).await?;
     for number in refused {
         assert_eq!(text(&keeper, number).state().await?, None);
@@ -315,7 +317,7 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
             .iter()
             .all(|it| it.contains("too little memory"))
     };
-    // This ends when no node runs any more, or waits for them in vain.
+    // `power_on` returns when no node runs any more, or else waits for the nodes in vain.
     tokio::select! {
         () = until("both nodes stop", are_refused) => {}
         _ = cluster.power_on() => until("both nodes have stopped", are_refused).await,
@@ -328,7 +330,8 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
     let (least, advised) = (mib_after("needs about ")?, mib_after("start it with ")?);
     assert!((72..=80).contains(&least), "{said}");
 
-    // With the least, the cluster serves although it is full. With the advised budget, states grow.
+    // With the minimum budget, the cluster serves although it is full. With the advised budget,
+    // states can grow.
     for (mib, grows) in [(least, false), (advised, true)] {
         budget.store(mib << 20, Relaxed);
         cluster.power_on().await?;

@@ -1,8 +1,10 @@
-//! A node that is offered far more requests than it has room for while another one is stopped: it refuses before its memory grows past
-//! its limit, loses nothing that it acknowledged, and is as before when the flood is over.
+//! Backpressure: a node gets far more requests than it has room for, while another node is frozen.
+//! It must refuse before its memory exceeds the limit, lose nothing that it acknowledged, and
+//! recover fully after the flood.
 //!
-//! Three real processes: this test starts itself again, as nodes that take commands. Two of them are flooded by clients
-//! of their own; the third, an owner of half of the players and a keeper of most others, is under SIGSTOP.
+//! The test re-executes itself as three real processes, each a node that takes commands. Two of
+//! them are flooded by their own clients. The third, which owns half of the players and is a keeper
+//! of most others, is frozen with SIGSTOP.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -23,16 +25,17 @@ use statekeeper::config::Millis;
 use statekeeper::config::{Config, WAITING_BYTES_MIN};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
 
-/// Names the node that a process of this test is to be.
+/// The variable that names the node that a process is to run.
 const ROLE: &str = "STATEKEEPER_OVERLOAD_NODE";
-/// For how long a node may be silent, in milliseconds. A machine however slow is to offer more than there is room for by then.
+/// The variable with the failure detector's timeout, in milliseconds. Even a slow machine must be
+/// able to overload a node within that time.
 const SUSPICION: &str = "STATEKEEPER_OVERLOAD_SUSPICION";
-/// Answers begin so: the test harness prints as well.
+/// The prefix of answers, which sets them apart from the output of the test harness.
 const MARK: &str = "@ ";
-/// How long anything is waited for.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// The size of each request: large ones take less time for as many bytes.
+/// The size of each request. Large requests take less time for the same number of bytes.
 fn ballast() -> usize {
     at_depth(32 * 1024, 4 * 1024, 4 * 1024)
 }
@@ -44,14 +47,15 @@ fn few() -> usize {
 
 /// Per node.
 const PLAYERS: usize = 200;
-/// What clients, frames on their way and the allocator take beside what waits.
+/// The memory that clients, frames in flight and the allocator may take, in addition to the pending
+/// requests.
 const SLACK_BYTES: usize = 96 * 1024 * 1024;
 
 struct Player;
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// A point; the ballast is only carried. It is a text, which takes no time to be written.
+    /// Adds a point. The ballast is unused. It is a string, which is fast to serialize.
     Reward(String, ReplyTo<u64>),
     Points(ReplyTo<u64>),
 }
@@ -81,13 +85,13 @@ impl GenServer for Player {
     }
 }
 
-/// What became of the requests of one node's clients.
+/// The outcomes of the requests of one node's clients.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Tally {
     acknowledged: BTreeMap<String, u64>,
     unknown: BTreeMap<String, u64>,
     overloaded: u64,
-    /// Any other error: there must be none but while the view changes.
+    /// Any other errors. They may occur only during a view change.
     others: BTreeMap<String, u64>,
 }
 
@@ -113,7 +117,7 @@ impl Tally {
     }
 }
 
-/// The node that this process is, if it is one. Without its role it is no test at all.
+/// Not a test: runs a node, if this process was started as one.
 #[test]
 #[ignore = "started by the other tests of this file"]
 fn node() {
@@ -168,7 +172,7 @@ async fn serve(name: &str) {
     }
 }
 
-/// Bytes that fit into a line.
+/// Serializes a value to hex, so that it fits into a line.
 fn hex<T: Serialize>(value: &T) -> String {
     let bytes = postcard::to_stdvec(value).expect("an encoding");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -184,7 +188,7 @@ fn keys(prefix: &str) -> Vec<String> {
     (0..PLAYERS).map(|n| format!("{prefix}{n}")).collect()
 }
 
-/// Offers so many requests as fast as it can, waiting for none before all are offered.
+/// Submits that many requests as fast as possible, and waits for replies only afterwards.
 async fn flood(node: &Node, count: usize) -> Tally {
     let keys: Vec<String> = ["mine", "theirs"].into_iter().flat_map(keys).collect();
     let tally = Arc::new(Mutex::new(Tally::default()));
@@ -211,7 +215,7 @@ async fn flood(node: &Node, count: usize) -> Tally {
     tally.lock().expect("a tally").clone()
 }
 
-/// A process of this test. Dropped, it is killed.
+/// A child process of this test. Dropping this kills it.
 struct Process {
     name: &'static str,
     child: Child,
@@ -234,7 +238,7 @@ impl Process {
         let out = BufReader::new(child.stdout.take().expect("a pipe"));
         thread::spawn(move || {
             for line in out.lines().map_while(Result::ok) {
-                // The harness does not end its line before the test does.
+                // The harness does not end its own line before the test finishes.
                 if let Some((_, answer)) = line.split_once(MARK)
                     && to.send(answer.to_owned()).is_err()
                 {
@@ -284,7 +288,7 @@ impl Process {
         signal::kill(pid, signal).expect("a signal to a child");
     }
 
-    /// Bytes of memory: now (`VmRSS`), or at most since the process started (`VmHWM`).
+    /// The resident memory in bytes: current (`VmRSS`) or peak (`VmHWM`).
     fn memory(&self, which: &str) -> usize {
         let bytes = memory::bytes(self.child.id(), which).expect("a process of ours");
         usize::try_from(bytes).expect("it fits into memory")
@@ -293,13 +297,14 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// One flood while a node is stopped: until the others go on without it, or until it goes on when all is offered.
+/// Floods the cluster while a node is frozen. With `goes_on`, the node resumes once all requests
+/// are submitted. Otherwise it stays frozen until it is evicted.
 fn overload(suspicion: &str, goes_on: bool) {
     let dir = tempfile::tempdir().expect("a directory");
     let [mut first, mut third, mut stopped] =
@@ -312,7 +317,8 @@ fn overload(suspicion: &str, goes_on: bool) {
     }
     first.ask("own mine");
     stopped.ask("own theirs");
-    // What a working cluster takes: actors, connections, buffers, and what the allocator keeps of a first small flood.
+    // Measure the baseline of a working cluster: actors, connections, buffers, and what the
+    // allocator retains of a first small flood.
     let mut tallies: Vec<Tally> = Vec::new();
     for node in [&mut first, &mut third] {
         assert_eq!(node.ask(&format!("flood {}", few())), "offered");
@@ -332,7 +338,7 @@ fn overload(suspicion: &str, goes_on: bool) {
     }
     eprintln!("{offered} offered within {:?}", start.elapsed());
     if goes_on {
-        // It is a member still, and what waits for it waits on.
+        // The node is still a member, so the requests for it are still pending.
         stopped.signal(Signal::SIGCONT);
     }
     tallies.extend([&first, &third].map(|node| from_hex::<Tally>(&node.answer())));
@@ -381,8 +387,8 @@ fn overload(suspicion: &str, goes_on: bool) {
             "{key}: {total} points, {acknowledged} acknowledged, {unknown} unknown"
         );
     }
-    // The same again takes no more memory: nothing is left of the first flood. (What the allocator gives back to the
-    // system, and when, is its own affair.)
+    // Another flood takes no more memory, so the first one has leaked nothing. (What the allocator
+    // returns to the system, and when, is not tested.)
     for (node, peak_max) in [&mut first, &mut third].into_iter().zip(limits) {
         assert_eq!(node.ask(&format!("flood {}", few())), "offered");
         let _: Tally = from_hex(&node.answer());

@@ -1,4 +1,4 @@
-//! Actors move to their callers and to idle nodes, and no client notices.
+//! Rebalancing: actors move to their callers and to idle nodes, and no client notices.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

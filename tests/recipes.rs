@@ -1,4 +1,5 @@
-//! The recipes of the guide, while nodes are killed: `examples/recipes` has their code, and the guide shows the same.
+//! Tests the recipes of the guide while nodes are killed. Their code is in `examples/recipes`, and
+//! the guide must show the same.
 
 use std::fmt;
 use std::fs;
@@ -56,7 +57,7 @@ mod database {
             let Version { generation, number } = version;
             if known[..] <= [generation, number, u64::MAX][..] {
                 row.rewind()?;
-                // In one piece, so that no death of a node cuts it.
+                // Write the row in one piece, so that a node's crash cannot truncate it.
                 let text = format!("{generation:09} {number:09} {points:09} ");
                 row.write_all(text.as_bytes())?;
             }
@@ -69,11 +70,12 @@ use database::{Player, Table};
 use payments::Account;
 use rounds::Price;
 
-/// The nodes with the servers. The one after them has the clients, and no servers.
+/// The number of nodes that host actors. The node after them runs the clients, and hosts none.
 const BACKENDS: usize = 3;
 const FRONT: usize = BACKENDS;
 
-/// Starts the nodes. `adapt` changes the configuration of each. The directory has the table that they share.
+/// Starts the nodes. `adapt` changes the configuration of each. The returned directory holds their
+/// shared table.
 async fn start(adapt: fn(&mut Config)) -> Result<(Cluster, TempDir), BoxError> {
     let dir = tempfile::tempdir()?;
     let table = dir.path().to_path_buf();
@@ -92,7 +94,7 @@ async fn start(adapt: fn(&mut Config)) -> Result<(Cluster, TempDir), BoxError> {
     Ok((cluster.await?, dir))
 }
 
-/// Pays, and asks again until it is answered. Returns whether the payment was accepted.
+/// Pays, and retries until the outcome is known. Returns whether the payment was accepted.
 async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) -> bool {
     let account = node.server::<Account>(from).with_id((from, number));
     let begun = Instant::now();
@@ -101,13 +103,13 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
         let pay = |reply| payments::Call::Pay { to, amount, reply };
         match account.call(pay).await {
             Ok(Ok(_)) | Err(CallError::Answer(_)) => return true,
-            // The account has forgotten why it refused.
+            // The reason for the refusal has left the dedup window.
             Err(CallError::Failed(_)) => return false,
             Ok(Err(refusal)) => {
                 assert_eq!(refusal, payments::Refusal::BalanceTooLow);
                 return false;
             }
-            // Two nodes were killed while they had it.
+            // Two nodes were killed while they had the call, so it is quarantined.
             Err(CallError::Crashed(_)) => return false,
             Err(error) => assert!(begun.elapsed() < PATIENCE / 2, "{from}: {error}"),
         }
@@ -115,7 +117,7 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
     }
 }
 
-/// Asks a server until it says what is wanted.
+/// Polls an actor until its answer satisfies `is_wanted`.
 async fn until<G: GenServer, T: DeserializeOwned + fmt::Debug>(
     node: &Node,
     name: &str,
@@ -133,7 +135,7 @@ async fn until<G: GenServer, T: DeserializeOwned + fmt::Debug>(
     }
 }
 
-/// All accounts pay each other. In the end, each has what it should have.
+/// All accounts pay each other. In the end, each must have the right balance.
 async fn pay_each_other(node: &Node, accounts: usize, goes_on: impl Fn(u64) -> bool) {
     let names: Vec<String> = (0..accounts).map(|at| format!("account{at}")).collect();
     let clients = (0..accounts).map(async |from| {
@@ -167,7 +169,8 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Result<(), BoxError> {
     while tea.call(rounds::Call::Follow).await.is_err() {}
     let kill_all_in_turn = async {
         for loss in 0..at_depth(3, 9, 9) {
-            // Otherwise the call of the timer would be blamed for the deaths of two nodes. The clients may see a round late.
+            // Wait for two rounds, or the timer's call would be quarantined for the deaths of two
+            // nodes. The clients may see a round late.
             let before = seen.load(SeqCst);
             while seen.load(SeqCst) <= before + 1 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -216,7 +219,7 @@ async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end()
     Ok(())
 }
 
-/// Makes servers until the node and the keeper of one, by their numbers, are as wanted.
+/// Creates actors until the node numbers of one's owner and keeper satisfy `is_wanted`.
 async fn find<G: GenServer, T: DeserializeOwned + fmt::Debug>(
     node: &Node,
     show: fn(ReplyTo<T>) -> G::Call,
@@ -237,11 +240,11 @@ async fn find<G: GenServer, T: DeserializeOwned + fmt::Debug>(
     unreachable!("there are enough names")
 }
 
-/// A payment must not arrive while its own account can still forget it.
+/// A payment must not arrive while the paying account can still lose its record of it.
 #[tokio::test]
 async fn a_payment_whose_node_is_lost_while_its_keeper_hangs_is_not_made_twice()
 -> Result<(), BoxError> {
-    // Nobody takes a node for lost that is only cut off.
+    // The partitioned node must not be evicted.
     let (cluster, _dir) = start(|config| config.timings.suspicion = Millis(60_000)).await?;
     let node = &cluster.node(FRONT);
     let (show, see) = (payments::Call::Show, rounds::Call::Show);
@@ -254,17 +257,18 @@ async fn a_payment_whose_node_is_lost_while_its_keeper_hangs_is_not_made_twice()
     for other in (0..=FRONT).filter(|other| *other != keeper) {
         cluster.cut(keeper, other);
     }
-    // Nobody knows how the payments end.
+    // The outcomes of the payments are unknown.
     let pay = async |amount| {
         let to = payee.clone();
         let pay = |reply| payments::Call::Pay { to, amount, reply };
         let _ = node.server::<Account>(&payer).call(pay).await;
     };
-    // Other timers ring meanwhile.
+    // Other timers keep firing meanwhile.
     let rounds = async |count| {
         until::<Price, _>(node, &clock, see, |known| known.rounds > count).await;
     };
-    // The keeper has not answered the frame with the first one. So the second one has not left yet.
+    // The keeper has not acknowledged the frame with the first payment, so the second one has not
+    // been sent yet.
     let second = async {
         rounds(5).await;
         let lose = async {

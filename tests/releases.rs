@@ -1,7 +1,8 @@
-//! Nodes of the release before and of today's build are one cluster: it is upgraded node by node, under load.
+//! Wire compatibility: nodes of the previous release and of the current build form one cluster,
+//! through a rolling upgrade under load.
 //!
-//! `releases.txt` lists the releases. From the depth `merge` on, the latest one is built from its commit. At `quick`, and if it speaks
-//! another wire, today's program plays it.
+//! `releases.txt` lists the releases. From the depth `merge` on, the latest one is built from its
+//! commit. At `quick`, or if its wire protocol differs, the current binary stands in for it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ fn releases() -> Vec<(&'static str, &'static str)> {
     lines.map(read).collect()
 }
 
-/// The program of the release before.
+/// The binary of the previous release.
 pub(crate) static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let today = PathBuf::from(PROGRAM);
     if at_depth(true, false, false) {
@@ -46,13 +47,13 @@ pub(crate) static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
     })
 });
 
-/// Builds the program of a release. What it has built stays for the next run.
+/// Builds the binary of a release. The build is cached for the next run.
 ///
 /// # Errors
 /// This clone does not have the commit.
 ///
 /// # Panics
-/// The program cannot be built.
+/// The binary cannot be built.
 fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases");
     let (sources, archive, target) = (
@@ -69,12 +70,12 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(&archive).arg("-C").arg(&sources);
     run(&mut tar).expect("the sources");
-    // Other tests run meanwhile, and go first.
+    // Other tests run meanwhile, and have priority.
     let mut cargo = Command::new("nice");
     cargo
         .arg(env!("CARGO"))
         .current_dir(&sources)
-        // Optimising it would take longer than its nodes run.
+        // An optimised build would take longer than its nodes run.
         .env_remove("CARGO_PROFILE_DEV_OPT_LEVEL")
         .args(["build", "--locked", "--bin", "statekeeper"])
         .args(["--no-default-features", "--features", "cli"])
@@ -87,7 +88,7 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
 /// Runs a command to its end.
 ///
 /// # Errors
-/// It fails, or does not start. The text is what it says.
+/// The command fails, or does not start. The error holds its message.
 fn run(command: &mut Command) -> Result<(), String> {
     let ended = command
         .output()
@@ -98,7 +99,7 @@ fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Three nodes get the program of the next release, one after the other, and then the old one again, while clients call all of them.
+/// A rolling upgrade of three nodes, and then a rollback, while clients call all of them.
 #[test]
 fn a_cluster_goes_from_one_release_to_the_next_and_back() {
     let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| {
@@ -120,7 +121,7 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
             }
         }
     });
-    // Only the clients of a node that leaves are refused, and hear why.
+    // Only the clients of a leaving node are refused, and they get the reason.
     let is_told = |failure: &&Reward| {
         let outcome = format!("{:?}", failure.outcome);
         outcome.contains("this node is leaving") || outcome.contains("the node ended")

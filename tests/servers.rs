@@ -1,4 +1,5 @@
-//! What a server can do, and what its callers see. Each test has a node of its own, without a network.
+//! The actor API: what a handler can do, and what its callers see. Each test has its own node,
+//! without a network.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,13 +15,13 @@ use statekeeper::{
     Version,
 };
 
-/// A desk with a pile of notes.
+/// The example actor: a desk with a pile of notes.
 struct Desk;
 
 #[derive(Serialize, Deserialize, Default)]
 struct Pile {
     notes: Vec<String>,
-    /// `Some(None)` cannot be told from `None` when it is written.
+    /// `Some(None)` and `None` serialize to the same bytes.
     odd: Option<Option<u8>>,
 }
 
@@ -33,19 +34,20 @@ enum Call {
     Fail(ReplyTo<()>),
     Panic(ReplyTo<()>),
     Odd(ReplyTo<()>),
-    /// Counts the notes, and says that nothing has changed. Before that, puts a note or not.
+    /// Counts the notes, and declares the state unchanged. If the flag is set, it first puts a note
+    /// anyway.
     Count(bool, ReplyTo<usize>),
-    /// Puts a note here, and casts a note to another desk. Fails afterwards, or not.
+    /// Puts a note here, and casts a note to another desk. Then fails, if `fails` is set.
     Copy {
         to: String,
         fails: bool,
         done: ReplyTo<()>,
     },
-    /// Asks the next desk, and that one the next, for its number of notes.
+    /// Calls the next desk, which calls the next, and sums their numbers of notes.
     Chain(Vec<String>, ReplyTo<usize>),
     Clear(ReplyTo<()>),
     Version(ReplyTo<Version>),
-    /// Puts a note later, and then does one of these.
+    /// Sets a timer that puts a note, and then acts as `Then` says.
     Remind(u64, Then, ReplyTo<()>),
     /// Does not answer within a minute.
     Sleep(ReplyTo<()>),
@@ -344,7 +346,7 @@ async fn a_server_gets_the_call_that_it_wanted_later_once() {
     while notes(&desk).await != ["after 0"] {
         tokio::task::yield_now().await;
     }
-    // The last one counts. One whose handler failed does not.
+    // The last timer replaces the earlier ones, unless the handler that set it failed.
     assert_eq!(remind(60_000, Then::Nothing).await, Ok(()));
     assert_eq!(remind(200, Then::Nothing).await, Ok(()));
     assert!(remind(0, Then::Fail).await.is_err());
@@ -382,7 +384,7 @@ async fn a_timer_wakes_a_server_at_rest() {
 #[tokio::test]
 async fn every_server_is_listed_once() {
     let node = start().await;
-    // From the depth `merge` on, more of one part than fit in an answer.
+    // From the depth `merge` on, one shard has more keys than fit into one reply.
     let count = at_depth(500, 20_000, 20_000);
     let names: BTreeSet<String> = (0..count).map(|n| n.to_string()).collect();
     for name in &names {
@@ -422,7 +424,7 @@ async fn who_waits_for_a_change_hears_of_the_next_one() {
     assert_eq!((changed, left), (Err(CallError::Leaving), Ok(())));
 }
 
-/// A call of a number, for the simulation.
+/// Maps a number to a call, for the simulation.
 fn some_call(number: u64) -> Call {
     match number % 10 {
         0 => Call::Fail(ReplyTo::NOBODY),
@@ -444,7 +446,7 @@ fn a_server_that_always_fails_is_found() {
     simulate(0..3, || Desk, |_| Call::Panic(ReplyTo::NOBODY));
 }
 
-/// Its answers depend on more than its state: on how often it was asked here.
+/// An actor whose answers depend on more than its state: on how often it was called on this node.
 struct Forgetful(AtomicU64);
 
 impl GenServer for Forgetful {

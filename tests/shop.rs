@@ -1,4 +1,5 @@
-//! The shop under load, while its active backend is killed: each order buys once, and no item is sold that is not there.
+//! The shop example under load, while its active backend is killed: each order buys once, and
+//! nothing is oversold.
 //!
 //! Four nodes: two backends, and two frontends with customers.
 
@@ -14,12 +15,12 @@ use tokio::time::{sleep, timeout};
 
 const BACKENDS: [usize; 2] = [0, 1];
 const FRONTENDS: [usize; 2] = [2, 3];
-/// How many customers a frontend has, and how many pieces each wants. There are 500 of them.
+/// How many customers a frontend has, and how many pieces each wants. 500 pieces are in stock.
 const CUSTOMERS: u64 = 20;
 const WANTED: u64 = 20;
 const IN_STOCK: u64 = 500;
 
-/// How long the test may take.
+/// The timeout of the test.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test]
@@ -45,7 +46,7 @@ async fn buy_all(cluster: &Cluster) -> Result<(), BoxError> {
         customers.collect::<Vec<_>>()
     });
     let customers: Vec<_> = customers.collect();
-    // Some have bought, and others have not.
+    // Wait until some customers have bought, and others have not.
     while sold(&store(BACKENDS[0])).await? <= IN_STOCK / 10 {}
     let at = cluster.node(FRONTENDS[0]).whereis::<Store>(STORE).await?;
     let at = at.and_then(|at| at.node).ok_or("the store is nowhere")?;
@@ -66,7 +67,8 @@ async fn sold(store: &Server<Store>) -> Result<u64, BoxError> {
     Ok(IN_STOCK - u64::from(items[&1].left))
 }
 
-/// Orders pieces, one after the other, until each order is answered. Returns how many it got.
+/// Orders one piece after another, and retries each order until it is answered. Returns how many
+/// pieces were bought.
 async fn buy(store: Server<Store>) -> u64 {
     let mut bought = 0;
     for _ in 0..WANTED {

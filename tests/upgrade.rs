@@ -1,4 +1,4 @@
-//! A cluster goes from one release of an application to the next and back, node by node, while clients are at work. The next
+//! Schema evolution: a rolling upgrade of an application and a rollback, under load. The next
 //! release has a new field in the state, and a new call.
 
 use std::collections::BTreeMap;
@@ -19,19 +19,19 @@ use tokio::time::timeout;
 
 type Res = Result<(), BoxError>;
 
-/// How many clients a node has. Each adds to a server of its own.
+/// How many clients a node has. Each adds to its own actor.
 const CLIENTS: usize = 8;
 
-/// How long the test may take.
+/// The timeout of the test.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The server of the first release.
+/// The actor type of the first release.
 struct First;
 
 #[derive(Serialize, Deserialize, Default)]
 struct FirstState {
     sum: u64,
-    /// What later releases add.
+    /// Preserves the fields that later releases add.
     #[serde(flatten)]
     unknown: BTreeMap<String, Value>,
 }
@@ -61,7 +61,7 @@ impl GenServer for First {
     }
 }
 
-/// The same server in the next release.
+/// The same actor type in the next release.
 struct Second;
 
 #[derive(Serialize, Deserialize, Default)]
@@ -112,7 +112,7 @@ impl GenServer for Second {
     }
 }
 
-/// What the clients ask in both releases.
+/// The call that both releases support.
 trait Release: GenServer {
     fn add(n: u64, to: ReplyTo<u64>) -> Self::Call;
 }
@@ -132,7 +132,7 @@ impl Release for Second {
 /// Three nodes with clients.
 struct Upgrade {
     cluster: Cluster,
-    /// The release of the nodes that start.
+    /// The release that newly started nodes run.
     release: Arc<AtomicU8>,
     clients: [Clients; 3],
 }
@@ -142,7 +142,7 @@ impl Upgrade {
         let release = Arc::new(AtomicU8::new(1));
         let of_next = Arc::clone(&release);
         let cluster = Cluster::start(3, move |mut config| {
-            // No call may fail, also if the machine is busy.
+            // No call may fail, even if the machine is busy.
             config.timings = Timings::default();
             let node = Node::builder(config);
             match of_next.load(Ordering::SeqCst) {
@@ -196,7 +196,7 @@ async fn there_and_back() -> Res {
     let mut nodes = Upgrade::begin().await?;
     nodes.replace(0, 2).await?;
     assert_eq!(nodes.note(0).await?, 1);
-    // The way back: the server with the note lives on a node that does not know notes.
+    // Roll back: the actor with the note now lives on a node whose release has no notes.
     nodes.replace(0, 1).await?;
     assert_eq!(nodes.add::<First>(1).await?, 1);
     nodes.replace(0, 2).await?;
@@ -208,7 +208,7 @@ async fn there_and_back() -> Res {
     assert_eq!(nodes.note(2).await?, 2);
     assert_eq!(nodes.add::<Second>(0).await?, 2);
 
-    // A client follows the server, whose timer goes on after the loss of its node.
+    // A client follows the actor, whose timer survives the loss of its node.
     let (sum, mut seen) = watch::channel(0);
     let followed = nodes.cluster.node(1).server::<Second>("noted");
     tokio::spawn(follow(followed, sum));
@@ -238,7 +238,7 @@ impl Clients {
         Self { is_over, tasks }
     }
 
-    /// Ends them. No call has failed.
+    /// Stops the clients. Fails if any call has failed.
     async fn stop(&mut self) -> Res {
         self.is_over.store(true, Ordering::Relaxed);
         for client in self.tasks.drain(..) {
@@ -248,7 +248,7 @@ impl Clients {
     }
 }
 
-/// Looks at the server after each of its changes.
+/// Reads the actor after each of its changes.
 async fn follow<R: Release>(server: Server<R>, sum: watch::Sender<u64>) -> Result<(), CallError> {
     let mut version = Version::default();
     loop {
@@ -259,7 +259,7 @@ async fn follow<R: Release>(server: Server<R>, sum: watch::Sender<u64>) -> Resul
     }
 }
 
-/// Adds one again and again. The server must count every time, wherever it lives.
+/// Adds one again and again. The actor must count every call, wherever it lives.
 async fn add_all<R: Release>(server: Server<R>, is_over: Arc<AtomicBool>) -> Res {
     let mut sum = 0;
     while !is_over.load(Ordering::Relaxed) {

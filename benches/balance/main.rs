@@ -1,12 +1,16 @@
-//! Whether busy actors spread over the nodes, and follow their callers. Three nodes have clients in a closed loop.
+//! Measures rebalancing: whether busy actors spread over the nodes, and follow their callers. Three
+//! nodes have clients in a closed loop.
 //!
 //! ```text
-//!   even:    each node calls all actors     rolling restart ──▶ watch ──▶ a fourth node joins ──▶ watch
-//!   sticky:  each node calls its own third  n0 leaves, and n1 calls its actors ──▶ n0 returns and calls them again ──▶ watch
+//!   even:    each node calls all actors
+//!            rolling restart ──▶ watch ──▶ a fourth node joins ──▶ watch
+//!   sticky:  each node calls its own third
+//!            n0 leaves, and n1 calls its actors ──▶ n0 returns and calls them again ──▶ watch
 //! ```
 //!
-//! The clients of a node stop before it leaves, as behind a load balancer. Times count from the start of the last node's process. In the end,
-//! the points of all actors must be those that the clients were told of.
+//! The clients of a node stop before it leaves, as behind a load balancer. Times count from the
+//! start of the last node's process. In the end, the points of all actors must match what was
+//! acknowledged to the clients.
 //!
 //! `cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N] [--threads N] [--shared] [--after S] [--never]
 //! [--pause S] [--away S] [--seconds S] [--hold S]`
@@ -33,7 +37,7 @@ use support::{Res, verdict};
 use tempfile::TempDir;
 use watch::{Goal, Span, watch};
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -54,7 +58,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// The actors of one of so many nodes.
+    /// The range of actors that belongs to one of `nodes` nodes.
     fn share(&self, node: usize, nodes: usize) -> Range<usize> {
         self.actors * node / nodes..self.actors * (node + 1) / nodes
     }
@@ -153,7 +157,7 @@ fn sticky(plan: Plan) -> Res<()> {
 struct Cluster {
     fleet: Fleet,
     plan: Plan,
-    /// The last counts of the nodes that have left.
+    /// The final counts of the nodes that have left.
     departed: Vec<Tally>,
     moves_of_departed: u64,
     _dir: TempDir,
@@ -194,7 +198,7 @@ impl Cluster {
         Ok(started)
     }
 
-    /// Stops the clients of a node, lets it leave, and ends its process.
+    /// Stops the clients of a node, makes it leave, and ends its process.
     fn depart(&mut self, node: usize) -> Res<()> {
         self.process(node)?.order("stop", "null")?;
         let tally = serde_json::from_str(&self.process(node)?.ask("tally")?)?;
@@ -211,7 +215,7 @@ impl Cluster {
         self.process(node)?.order(&order, "null")
     }
 
-    /// Ends the clients, and compares what they were told with what the actors have.
+    /// Stops the clients, and compares the acknowledged points with those of the actors.
     fn finish(mut self) -> Res<()> {
         self.fleet.gather::<()>(|_| "stop".to_owned())?;
         let mut tallies: Vec<Tally> = self.fleet.gather(|_| "tally".to_owned())?;
@@ -239,7 +243,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The points of all actors. Each node asks its share, and so creates the actors that are new.
+    /// The points of all actors. Each node calls its share, and so creates the actors that are new.
     fn sum(&mut self) -> Res<u64> {
         let (plan, nodes) = (self.plan, self.fleet.nodes.len());
         let sums: Vec<u64> = self.fleet.gather(|node| {

@@ -1,9 +1,9 @@
-//! A node with clients in a closed loop, whose actors say on which node they run.
+//! A node with clients in a closed loop. Its actors reply with the node on which they run.
 //!
 //! ```text
 //!   sum FROM TO   ->  POINTS     of these actors, which are created here if they are new
 //!   load FROM TO  ->  null       the clients call these actors from now on
-//!   stop          ->  null       the clients have ended
+//!   stop          ->  null       the clients have stopped
 //!   tally         ->  Tally
 //!   depart        ->  departed
 //! ```
@@ -26,10 +26,11 @@ use crate::support::player::name;
 use crate::support::process::lines;
 use crate::support::{Res, vitals};
 
-/// How long a client waits after a failure.
+/// A client's backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(5);
 const SUMMED_AT_A_TIME: usize = 256;
-/// Each call adds up to so many points, at random. So a lost call and a doubled one are unlikely to cancel out.
+/// Each call adds a random number of points, up to this limit. So a lost call and a duplicated one
+/// are unlikely to cancel out.
 const POINTS_MAX: u64 = 1_000;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -47,15 +48,15 @@ pub(crate) struct Tally {
     /// The answers of actors on the clients' own node.
     pub(crate) local: u64,
     pub(crate) points: u64,
-    /// The points of failed calls that may have been done.
+    /// The points of failed calls that may have been executed.
     pub(crate) points_in_doubt: u64,
     pub(crate) failed: u64,
     pub(crate) reason: Option<String>,
-    /// The longest call since the last question.
+    /// The longest latency since the last `tally` command.
     pub(crate) longest: Duration,
 }
 
-/// The server type, which knows the number of its node.
+/// The actor type. It holds the number of its node.
 struct Counter(usize);
 
 #[derive(Serialize, Deserialize)]
@@ -90,7 +91,7 @@ impl GenServer for Counter {
     }
 }
 
-/// Plays the role `NUMBER SETTINGS`.
+/// Runs the role `NUMBER SETTINGS`.
 pub(crate) async fn play(role: String) -> Res<()> {
     let (number, settings) = role.split_once(' ').ok_or("no settings")?;
     let (number, settings): (usize, Settings) = (number.parse()?, serde_json::from_str(settings)?);
@@ -134,7 +135,7 @@ pub(crate) async fn play(role: String) -> Res<()> {
         };
         println!("{answer}");
     }
-    // This ends the actors at once.
+    // Exiting ends the actors at once.
     std::process::exit(0)
 }
 
@@ -196,7 +197,7 @@ impl Clients {
         }
     }
 
-    /// Ends each client after its next answer.
+    /// Stops each client after its next answer.
     async fn stop(&self, tasks: &mut JoinSet<()>) {
         self.stops.store(true, Relaxed);
         std::mem::take(tasks).join_all().await;

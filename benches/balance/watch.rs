@@ -1,4 +1,4 @@
-//! Watches a cluster after a change, second by second, and judges how it got to its goal.
+//! Samples a cluster every second after a change, and checks how it converges to its goal.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -21,21 +21,22 @@ const QUIET_S: usize = 5;
 pub(crate) enum Goal {
     /// Each node owns its share of the actors.
     Balance,
-    /// The calls of each node are local. The share of all calls would flatter: clients with remote actors make fewer calls.
+    /// The calls of each node are local. The share over all calls would overstate that, because
+    /// clients with remote actors make fewer calls.
     Locality,
 }
 
 /// For how long a cluster is watched.
 #[derive(Clone, Copy)]
 pub(crate) struct Span {
-    /// The most time for reaching the goal.
+    /// The time limit for reaching the goal.
     pub(crate) limit: Duration,
     /// For how long the goal must hold then.
     pub(crate) hold: Duration,
 }
 
 struct Second {
-    /// Its end, since the change.
+    /// The end of this second, measured from the change.
     at: Duration,
     rate: f64,
     moves: u64,

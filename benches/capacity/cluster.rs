@@ -1,4 +1,5 @@
-//! Three nodes with a budget as the bench sees them: it fills them, reads them, and samples their memory from outside.
+//! Drives three nodes with a memory budget: fills them, reads them back, and samples their memory
+//! from outside.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -22,19 +23,19 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(3);
 const POLL: Duration = Duration::from_millis(100);
 /// The cluster refuses steadily if it has refused throughout this time, and has grown by a thousandth at most.
 const STEADY: Duration = Duration::from_secs(3);
-/// The longest time for filling, and for reading.
+/// The timeout for filling, and for reading.
 const PHASE_MAX: Duration = Duration::from_secs(180);
-/// How many keys a node is told to read at a time.
+/// How many keys a node reads in one batch.
 const READ_BATCH: usize = 8_192;
-/// How many of the refused writes are looked for.
+/// How many of the refused writes are checked.
 const REFUSED_SAMPLE: usize = 300;
 
-/// The most memory that any node has had, in bytes.
+/// The peak memory of any node, in bytes.
 #[derive(Default)]
 pub(crate) struct Peak {
     /// The highest sample of `RssAnon`, which is what the kernel cannot reclaim in a container without swap.
     pub(crate) anonymous: AtomicU64,
-    /// `VmHWM`, which misses no moment, but includes the program's file.
+    /// `VmHWM`, which misses no peak, but includes the mapped executable.
     pub(crate) resident: AtomicU64,
 }
 
@@ -47,7 +48,7 @@ pub(crate) struct Filled {
     pub(crate) failed: BTreeSet<usize>,
     /// The last report of each node.
     pub(crate) reports: Vec<Progress>,
-    /// Why filling was cut short.
+    /// Why filling was aborted.
     pub(crate) aborted: Option<&'static str>,
 }
 
@@ -111,7 +112,7 @@ impl Cluster {
         let node = self.fleet.nodes.last_mut().ok_or("no node")?;
         let (pid, peak) = (node.process.ask("pid")?.parse()?, self.peak.clone());
         self.pids.push(pid);
-        // The thread ends with the process.
+        // The thread ends when the node's process does.
         thread::spawn(move || -> Res<()> {
             loop {
                 peak.anonymous

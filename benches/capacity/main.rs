@@ -1,15 +1,20 @@
 //! Whether a full cluster survives the loss of a node. For each size of state, without and with `reserve_for_failover`:
 //!
 //! ```text
-//!   fill three nodes until they refuse ──▶ kill -9 the fullest ──▶ read every acknowledged state ──▶ add a node, if copies are missing
+//!   fill three nodes until they refuse ──▶ kill -9 the fullest
+//!     ──▶ read every acknowledged state ──▶ add a node, if copies are missing
 //! ```
 //!
 //! The clients run inside the nodes, so their buffers count against the budget. Nothing enforces the limit from outside: the bench samples
 //! the memory of each process. Payload and memory are given as shares of one node's limit.
 //!
-//! `cargo bench --bench capacity [-- --sizes BYTES,BYTES] [--reserve false,true] [--limit MIB] [--clients N] [--disk] [--verbose]
-//! [--sizing]`; `--clients` is per node; `--verbose` prints the nodes' logs, and their vitals every second; `--sizing` checks the sizing
-//! formula instead: see `sizing.rs`.
+//! ```text
+//!   cargo bench --bench capacity [-- --sizes BYTES,BYTES] [--reserve false,true] [--limit MIB]
+//!     [--clients N] [--disk] [--verbose] [--sizing]
+//! ```
+//!
+//! `--clients` is per node. `--verbose` prints the nodes' logs, and their vitals every second.
+//! `--sizing` checks the sizing formula instead: see `sizing.rs`.
 
 mod cluster;
 mod node;
@@ -27,7 +32,7 @@ use node::Settings;
 use support::options::Options;
 use support::{Res, verdict};
 
-/// As in the program.
+/// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -35,11 +40,11 @@ const MIB: u64 = 1 << 20;
 const SIZES: [usize; 4] = [100, 10_000, 200_000, 3_000_000];
 /// The alarm that should come before the first refusal.
 const ALARM: &str = "no_failover_room";
-/// The clients of a node have about so many bytes in flight, unless their number is given.
+/// The clients of a node have about this many bytes in flight, unless `--clients` is given.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
 /// From this size on, a cluster that reserves should hold half of a node's limit, and be fully replicated after the loss.
 const LARGE_BYTES: usize = 10_000;
-/// After how long without progress re-replication counts as stuck: on the survivors, and with a new node.
+/// After how long without progress repair counts as stuck: on the survivors, and with a new node.
 const STALL: Duration = Duration::from_secs(5);
 const STALL_WITH_NEW_NODE: Duration = Duration::from_secs(20);
 
@@ -66,7 +71,7 @@ struct Row {
 #[derive(Clone, Copy, PartialEq)]
 enum Repair {
     BySurvivors,
-    /// So long after the start of the new node.
+    /// This long after the start of the new node.
     WithNewNode(Duration),
     Never,
 }

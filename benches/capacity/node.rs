@@ -1,5 +1,6 @@
-//! A node with a memory budget, and its clients. The clients keep a counter and the exceptions since the last question; the lists of
-//! keys are in the bench's process, where they take nothing from the budget.
+//! A node with a memory budget, and its clients. The clients keep only a counter, and the keys that
+//! were refused or failed since the last report. The full lists of keys are in the bench's process,
+//! where they do not count against the budget.
 //!
 //! ```text
 //!   fill FROM TO                    ->  null       clients begin to create these states, in order
@@ -32,11 +33,12 @@ use crate::support::timeline::now_us;
 use crate::support::{Res, vitals};
 use crate::{ALARM, mib};
 
-/// How long a client waits before it tries again.
+/// A client's backoff before a retry.
 const PAUSE: Duration = Duration::from_millis(20);
-/// For how long a client tries one call.
+/// For how long a client retries one call.
 const RETRY_FOR: Duration = Duration::from_secs(20);
-/// A client pauses after so many refusals in a row. Single ones must not slow it down, since other keys may still have room.
+/// A client backs off after this many refusals in a row. Single refusals must not slow it down,
+/// since other keys may still have room.
 const REFUSALS_IN_A_ROW: u32 = 8;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -47,7 +49,8 @@ pub(crate) struct Settings {
     pub(crate) has_disk: bool,
     pub(crate) is_verbose: bool,
     pub(crate) clients: usize,
-    /// If given, only idleness passivates actors, after this time; with zero, nothing does.
+    /// If set, actors are passivated only by this idle timeout. With zero, they are never
+    /// passivated.
     pub(crate) idle: Option<Duration>,
 }
 
@@ -58,9 +61,9 @@ pub(crate) struct Progress {
     pub(crate) next: usize,
     pub(crate) end: usize,
     pub(crate) acknowledged: u64,
-    /// The keys that were refused with `Full` since the last question.
+    /// The keys that were refused with `Full` since the last report.
     pub(crate) refused: Vec<usize>,
-    /// The keys that failed in another way since the last question, and the last reason.
+    /// The keys that failed in another way since the last report, and the last reason.
     pub(crate) failed: Vec<usize>,
     pub(crate) reason: Option<String>,
     pub(crate) retries: u64,
@@ -110,7 +113,7 @@ impl GenServer for Blob {
     }
 }
 
-/// Plays the role `NAME SETTINGS`.
+/// Runs the role `NAME SETTINGS`.
 pub(crate) async fn play(role: String) -> Res<()> {
     let (name, settings) = role.split_once(' ').ok_or("no settings")?;
     let settings: Settings = serde_json::from_str(settings)?;
@@ -156,7 +159,7 @@ pub(crate) async fn play(role: String) -> Res<()> {
         };
         println!("{answer}");
     }
-    // Without a leave: the others may have no room for a handover, and end too.
+    // Exit without a leave: the other nodes may have no room for a handover, and are exiting too.
     std::process::exit(0)
 }
 
@@ -229,7 +232,7 @@ impl Clients {
         }
     }
 
-    /// The progress in JSON. The exceptions are forgotten then.
+    /// Returns the progress in JSON, and clears the lists of refused and failed keys.
     fn report(&self) -> Res<String> {
         let mut progress = self.progress();
         progress.retries = self.retries.load(Relaxed);
@@ -272,7 +275,7 @@ impl Clients {
             let server = self.server(key);
             match self.retry(|| server.state(), |_| true).await {
                 Ok(state) => present += usize::from(state.is_some_and(|it| !it.is_empty())),
-                // A home that has no room for a new name answers so if the name is unknown.
+                // A home that has no room for a new key returns this error for an unknown key.
                 Err(CallError::Full) => {}
                 Err(error) => {
                     eprintln!("  the search for refused writes has ended early: {error}");
@@ -283,7 +286,8 @@ impl Clients {
         present
     }
 
-    /// Repeats a call after temporary errors for which that is safe. `Full` is final, also for a read, which should never get it.
+    /// Retries a call after temporary errors for which that is safe. `Full` is final, also for a
+    /// read, which should never get it.
     async fn retry<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn() -> F,
@@ -302,7 +306,7 @@ impl Clients {
         }
     }
 
-    /// Notes when an operator could first see the alarm.
+    /// Records when an operator could first see the alarm.
     async fn await_alarm(self: Arc<Self>) {
         while !self.node.alarms().iter().any(|it| it.kind.name() == ALARM) {
             sleep(Duration::from_millis(5)).await;
@@ -314,7 +318,7 @@ impl Clients {
         self.node.server(&name("blob", key))
     }
 
-    /// Incompressible bytes that follow from the key.
+    /// Incompressible bytes, derived from the key.
     fn content(&self, key: usize) -> Bytes {
         let mut bytes = vec![0; self.settings.state_bytes];
         SmallRng::seed_from_u64(key as u64).fill_bytes(&mut bytes);

@@ -1,7 +1,9 @@
 //! Compares the memory of nodes with the sizing formula of the guide:
 //!
 //! ```text
-//!   BASE + BUFFERS × state + stored copies × (9/8 state + COPY) + active actors × (9/8 state + ACTIVE)
+//!   BASE + BUFFERS × state
+//!        + stored copies × (9/8 state + COPY)
+//!        + active actors × (9/8 state + ACTIVE)
 //! ```
 //!
 //! The stored copies of a node are all its records, including those of its active actors.
@@ -25,7 +27,7 @@ const TOLERANCE: f64 = 0.25;
 const COPIES: u64 = 2;
 const IDLE: Duration = Duration::from_millis(200);
 const PASSIVATION_MAX: Duration = Duration::from_secs(60);
-/// How long the allocator is given to return what is free.
+/// How long the allocator gets to release free memory.
 const SETTLE: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(sizes: impl Iterator<Item = Settings>) -> Res<()> {

@@ -1,4 +1,4 @@
-//! The course of the bench.
+//! The driver of the bench: starts the systems, and measures them in turn.
 
 use std::path::Path as File;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::{naive, node};
 
 const IN_FLIGHT: [usize; 4] = [1, 64, 1_024, 8_192];
 
-/// What a process of this bench does.
+/// Runs the role of a child process of this bench.
 pub(crate) async fn play(role: String) -> Res<()> {
     let words: Vec<&str> = role.split(' ').collect();
     match words[..] {
@@ -36,8 +36,9 @@ pub(crate) fn drive() -> Res<()> {
     leave_out_erlang(&mut paths);
     let mut report = Report::default();
     for round in 1..=repeat {
-        // Nodes of their own: no surprise for those that run here already. And new ones for each round: how a process lies in
-        // memory makes it faster or slower by a tenth, as long as it lives.
+        // A private data directory isolates these nodes from any that already run here. Each round
+        // starts new ones, because memory layout makes a process up to a tenth faster or slower for
+        // its whole lifetime.
         let dir = tempfile::tempdir()?;
         let mut systems = start(dir.path(), &paths)?;
         for in_flight in &in_flights {
@@ -69,7 +70,7 @@ pub(crate) fn drive() -> Res<()> {
     Ok(())
 }
 
-/// Starts what these paths need.
+/// Starts the systems that these paths need.
 fn start(dir: &File, paths: &[Path]) -> Res<Vec<System>> {
     let any = |of: &[Path]| of.iter().any(|path| paths.contains(path));
     let mut systems = Vec::new();
@@ -93,12 +94,12 @@ fn start(dir: &File, paths: &[Path]) -> Res<Vec<System>> {
     Ok(systems)
 }
 
-/// Leaves out what cannot be measured here, and says so.
+/// Skips the Erlang paths if they cannot be measured here, and prints why.
 fn leave_out_erlang(paths: &mut Vec<Path>) {
     if !paths.iter().any(|path| path.is_erlang()) {
         return;
     }
-    // Nobody counts what Erlang allocates.
+    // Erlang's allocations cannot be counted here.
     let why = if crate::allocations().parse::<u64>().is_ok() {
         "counting"
     } else if Command::new("erl").arg("-version").output().is_err() {
@@ -110,7 +111,7 @@ fn leave_out_erlang(paths: &mut Vec<Path>) {
     paths.retain(|path| !path.is_erlang());
 }
 
-/// Asks the bench that counts.
+/// Runs the bench `allocations`, and adds its counts to the report.
 fn count_allocations(in_flights: &[usize], report: &mut Report) -> Res<()> {
     let in_flights: Vec<String> = in_flights.iter().map(usize::to_string).collect();
     eprintln!("counting allocations");

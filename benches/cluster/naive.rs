@@ -1,5 +1,6 @@
-//! What one would write first with ractor_cluster alone: an actor per player, which makes one call to a keeper actor on
-//! the other node for each reward, and answers when that is answered. No views, no leases, no request ids.
+//! The naive baseline, with ractor_cluster alone. Each player is a ractor actor. For each reward it
+//! calls a keeper on the other node, and replies when that call returns. There are no views, leases
+//! or request ids.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::support::load::{Give, PLAYERS, closed_loop, order};
 use crate::support::player::Reward;
 use crate::support::process::lines;
 
-/// The keepers of the other node; each player has one of them.
+/// The number of keepers on the other node. Each player uses one of them.
 const KEEPERS: usize = 16;
 const COOKIE: &str = "a benchmark on loopback";
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -101,7 +102,7 @@ async fn server(name: &str, port: u16) -> Res<ActorRef<ractor_cluster::NodeServe
     Ok(Actor::spawn(None, server, ()).await?.0)
 }
 
-/// The node of the keepers: does what it is asked, until its input ends.
+/// Runs the node of the keepers until its input ends.
 pub(crate) async fn keepers(port: u16) -> Res<()> {
     server("keepers", port).await?;
     for keeper in 0..KEEPERS {
@@ -116,7 +117,7 @@ pub(crate) async fn keepers(port: u16) -> Res<()> {
     Ok(())
 }
 
-/// The node of the players, with the clients inside.
+/// Runs the node of the players, which also has the clients.
 pub(crate) async fn owner(port: u16) -> Res<()> {
     let server = server("owner", 0).await?;
     client_connect(&server, ("127.0.0.1", port)).await?;
@@ -159,7 +160,7 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
 
 struct Players {
     players: Vec<ActorRef<Reward>>,
-    /// How many rewards of 1 each of them got.
+    /// How many rewards of 1 each player got.
     given: Vec<AtomicI64>,
 }
 

@@ -1,4 +1,4 @@
-//! A node of the product, as a process of its own. The first of three drives the load from inside.
+//! A statekeeper node in its own process. The first of the three nodes generates the load.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ struct Bench {
     plain: Vec<ActorRef<Reward>>,
     /// Players that live on this node.
     local: Players,
-    /// Players that live on this node, and share a few actors.
+    /// Players that live on this node, and share a few ractor actors.
     guests: Players,
-    /// Players that live a third each on the three.
+    /// Players that are spread evenly over the three nodes.
     spread: Players,
 }
 
 struct Players {
-    /// Close together: clients have the names of their players at hand.
+    /// Stored contiguously, since real clients have the keys of their players at hand.
     keys: Vec<SmolStr>,
-    /// How many rewards of 1 each of them got.
+    /// How many rewards of 1 each player got.
     given: Vec<AtomicU64>,
 }
 
@@ -57,7 +57,7 @@ impl Players {
         Ok(node.server::<G>(&self.keys[at]).call(Call::Points).await?)
     }
 
-    /// Every player has what it was given: no reward lost, none doubled.
+    /// Checks every player's total: no reward is lost or duplicated.
     async fn check<G: Asked>(&self, node: &Node) -> Res<()> {
         for (at, given) in self.given.iter().enumerate() {
             let given = i64::try_from(given.load(Ordering::Relaxed))?;
@@ -71,12 +71,12 @@ impl Players {
     }
 }
 
-/// Both types are asked the same.
+/// Both actor types take the same calls.
 trait Asked: GenServer<Call = Call> {}
 
 impl<G: GenServer<Call = Call>> Asked for G {}
 
-/// What the clients ask for.
+/// The kind of request that the clients make.
 #[derive(Clone, Copy)]
 enum Way {
     Floor,
@@ -149,7 +149,7 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
     Ok(())
 }
 
-/// Makes the players that are to live here.
+/// Creates the players that live on this node.
 async fn prepare(node: Node, index: usize) -> Res<Bench> {
     node.wait_for(|view| view.members.len() == NODES).await;
     let [local, guests, spread] = ["local", "guest", "spread"].map(Players::new);

@@ -1,4 +1,4 @@
-//! The tables: medians of the rounds, and ratios of things that were measured in the same run.
+//! The result tables: medians of the rounds, and ratios between paths of the same run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,11 +12,11 @@ use crate::system::Figures;
 /// What is measured.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Path {
-    /// A local actor, no backup.
+    /// A local ractor actor, without a backup.
     Floor,
     /// Players of this node, one backup each on another node.
     Local,
-    /// The same, but they share a few actors.
+    /// Like `Local`, but the players share a few ractor actors.
     Guests,
     /// Two backups each.
     LocalTwo,
@@ -26,13 +26,13 @@ pub(crate) enum Path {
     Erlang,
     /// One batch in flight per peer.
     ErlangBatched,
-    /// Players of all nodes, asked on this one: two thirds are forwarded.
+    /// Players of all nodes, called through this one: two thirds of the calls are forwarded.
     Spread,
-    /// The same, but each node works with one thread.
+    /// Like `Spread`, but each node has one thread.
     SpreadThread,
     /// Reads of players of this node.
     Reads,
-    /// The same, but they share a few actors.
+    /// Like `Reads`, but the players share a few ractor actors.
     GuestReads,
 }
 
@@ -55,7 +55,7 @@ impl Path {
         matches!(self, Self::Erlang | Self::ErlangBatched)
     }
 
-    /// What the arguments call it.
+    /// The name of the path in `--paths`.
     fn name(self) -> &'static str {
         match self {
             Self::LocalTwo => "two",
@@ -67,7 +67,7 @@ impl Path {
         }
     }
 
-    /// Whether it is not a reward at the player's own node.
+    /// Whether the path is anything other than a reward on the player's own node.
     fn is_other(self) -> bool {
         matches!(
             self,
@@ -75,7 +75,7 @@ impl Path {
         )
     }
 
-    /// What the process with the clients calls it.
+    /// The name of the path in the `measure` command of the process with the clients.
     pub(crate) fn order(self) -> &'static str {
         match self {
             Self::Floor => "floor",
@@ -167,7 +167,7 @@ impl Report {
         };
         if json {
             for row in rows(false).chain(rows(true)) {
-                // Numbers and names only.
+                // Serializing numbers and names cannot fail.
                 println!("{}", serde_json::to_string(&row).unwrap_or_default());
             }
             return;

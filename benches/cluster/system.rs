@@ -1,4 +1,4 @@
-//! The processes of one system under measurement, and what a measurement costs them.
+//! Starts the processes of one system under test, and measures their resource use.
 
 use std::path::{Path as File, PathBuf};
 use std::process::Command;
@@ -17,18 +17,18 @@ pub(crate) struct Figures {
     pub(crate) sample: Sample,
     pub(crate) cpu_us: u64,
     pub(crate) wire_bytes: u64,
-    /// Where somebody counts.
+    /// None if allocations are not counted.
     pub(crate) allocations: Option<u64>,
 }
 
-/// One system: its processes, the one with the clients first.
+/// The processes of one system. The first one has the clients.
 pub(crate) struct System {
     pub(crate) paths: &'static [Path],
     processes: Vec<Process>,
 }
 
 impl System {
-    /// What nodes with one backup are asked.
+    /// The paths that are measured on nodes with one backup.
     pub(crate) const ONE_BACKUP: [Path; 6] = [
         Path::Floor,
         Path::Local,
@@ -38,7 +38,8 @@ impl System {
         Path::GuestReads,
     ];
 
-    /// Three nodes of the product; `threads`: how many each works with, if not as many as there are processors.
+    /// Starts three statekeeper nodes. `threads` is the number of threads of each, by default one
+    /// per processor.
     pub(crate) fn nodes(
         dir: &File,
         name: &str,
@@ -154,7 +155,7 @@ impl System {
         }
     }
 
-    /// Those of all processes so far; none where nobody counts.
+    /// The allocations of all processes so far. None if they are not counted.
     fn allocations(&mut self) -> Res<Option<u64>> {
         if self.paths.iter().any(|path| path.is_erlang()) {
             return Ok(None);

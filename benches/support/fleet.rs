@@ -1,4 +1,4 @@
-//! Runs the nodes of one cluster, which join and end while clients put load on them.
+//! Runs the nodes of one cluster, which join and exit while clients put load on them.
 
 use std::path::{Path, PathBuf};
 
@@ -8,31 +8,32 @@ use super::process::{Process, wire_bytes};
 use super::timeline::{Window, now_us};
 use super::{Res, node, node_of};
 
-/// One client request in so many is for a player of any node; the others are for players of the client's own.
+/// One request in this many is for a player of any node. The others are for players of the client's
+/// own node.
 const STRANGER_IN: u32 = 16;
 
 /// A running node.
 pub(crate) struct Running {
     pub(crate) name: String,
     pub(crate) process: Process,
-    /// Whether it was started after the clients. Then it has no clients.
+    /// Whether the node was started after the clients. Such a node has no clients.
     is_late: bool,
 }
 
 /// The settings of the nodes for their players and threads.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Mode {
-    /// The time after which idle players go to rest, in milliseconds; 0: never.
+    /// The idle timeout for passivation, in milliseconds. 0 means never.
     pub(crate) idle_ms: u64,
-    /// Whether the players share actors.
+    /// Whether the players share ractor actors.
     pub(crate) shared: bool,
-    /// How many threads each node has; as many as there are processors if not given.
+    /// How many threads each node has. The default is one per processor.
     pub(crate) threads: Option<usize>,
-    /// Whether the nodes write what they hold to disk.
+    /// Whether the nodes write their records to disk.
     pub(crate) has_disk: bool,
-    /// Whether each node has a door for HTTP, and is watched through it.
+    /// Whether each node has the HTTP API, and is monitored through it.
     pub(crate) has_door: bool,
-    /// The bench that plays the nodes, if it is not this one.
+    /// The bench executable that runs the nodes, if it is not this one.
     pub(crate) program: Option<&'static Path>,
 }
 
@@ -62,10 +63,11 @@ impl Mark {
     }
 }
 
-/// A change of the view, as the nodes that remain saw it.
+/// The timing of a view change, as the remaining nodes saw it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Change {
-    /// When the first and the last of them had the new view, and when the last had all copies in place.
+    /// When the first and the last node had the new view, and when the last had all copies in
+    /// place.
     pub(crate) first_us: u64,
     pub(crate) decided_us: u64,
     pub(crate) whole_us: u64,
@@ -93,7 +95,7 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Starts a node that is connected to none.
+    /// Starts a node, without connecting it.
     pub(crate) fn add(&mut self) -> Res<()> {
         let name = format!("n{}", self.started);
         self.started += 1;
@@ -210,7 +212,7 @@ impl Fleet {
         Ok(sum)
     }
 
-    /// The highest 50th and 99th percentile of all nodes since the last time.
+    /// The highest p50 and p99 latency of any node since the last call.
     pub(crate) fn latency(&mut self) -> Res<(u64, u64)> {
         let mut worst = (0, 0);
         for node in self.loaded() {
@@ -220,7 +222,7 @@ impl Fleet {
         Ok(worst)
     }
 
-    /// Ends the clients. Returns how many requests failed, and why.
+    /// Stops the clients. Returns how many requests failed, and why.
     pub(crate) fn stop(&mut self) -> Res<(u64, String)> {
         let mut all = (0, String::new());
         for node in self.loaded() {
@@ -248,7 +250,7 @@ impl Fleet {
         Ok(found)
     }
 
-    /// When the nodes had the view of `members` nodes that came after `since_us`, and all its copies.
+    /// When the nodes had the first view of `members` nodes after `since_us`, and all its copies.
     pub(crate) fn change(&mut self, since_us: u64, members: usize) -> Res<Change> {
         let mut change = Change {
             first_us: u64::MAX,
@@ -282,12 +284,12 @@ impl Fleet {
         Ok(change)
     }
 
-    /// Kills a node's process without any warning.
+    /// Kills a node's process with SIGKILL.
     pub(crate) fn kill9(&mut self, number: usize) -> Res<()> {
         self.nodes.remove(number).process.kill9()
     }
 
-    /// The memory of all nodes, in bytes.
+    /// The resident memory of each node, in bytes.
     pub(crate) fn resident(&self) -> Res<Vec<u64>> {
         self.nodes
             .iter()
@@ -295,7 +297,7 @@ impl Fleet {
             .collect()
     }
 
-    /// The processor time that all nodes have taken so far.
+    /// The CPU time that all nodes have used so far.
     pub(crate) fn cpu_us(&self) -> Res<u64> {
         self.nodes.iter().map(|node| node.process.cpu_us()).sum()
     }

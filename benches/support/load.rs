@@ -1,4 +1,4 @@
-//! Clients in a closed loop, and the orders by which the bench starts them in another process.
+//! A closed-loop load generator, and the commands by which the bench runs it in another process.
 //!
 //! ```text
 //!   measure PATH IN_FLIGHT MILLISECONDS  ->  sample COUNT UNCOUNTED ELAPSED_US P50 P99 P999
@@ -26,7 +26,7 @@ pub(crate) const PLAYERS: usize = 10_000;
 /// How long the clients run before the measurement begins.
 const WARM_UP: Duration = Duration::from_millis(300);
 const HISTOGRAMS: usize = 16;
-/// The longest latency that is recorded exactly. Longer ones count as this one.
+/// The longest latency that is recorded exactly. Longer ones are clamped to it.
 const LATENCY_MAX_US: u64 = 60_000_000;
 
 /// The result of a measurement.
@@ -88,14 +88,15 @@ impl FromStr for Sample {
     }
 }
 
-/// Asks players for all clients of a path, and counts the points that it gives. The clients share one value of this type, so
-/// that a request costs them nothing else.
+/// Calls players for all clients of a path, and counts the points that it gives. The clients share
+/// one value of this type, so that a request has no other overhead.
 pub(crate) trait Give: Send + Sync + 'static {
-    /// Asks the player with that number.
+    /// Calls the player with that number.
     fn give(&self, at: usize) -> impl Future<Output = Res<()>> + Send;
 }
 
-/// Runs `in_flight` clients that ask players at random. After a warm-up, counts the answers for the time `wait`.
+/// Runs `in_flight` clients that call random players. After a warm-up, counts the answers for the
+/// time `wait`.
 pub(crate) async fn closed_loop(
     in_flight: usize,
     wait: Duration,
@@ -207,7 +208,7 @@ async fn one(client: usize, clock: Arc<Clock>, give: Arc<impl Give>) -> Res<u64>
     Ok(uncounted)
 }
 
-/// Reads `measure PATH IN_FLIGHT MILLISECONDS`.
+/// Parses `measure PATH IN_FLIGHT MILLISECONDS`.
 pub(crate) fn order(line: &str) -> Res<(&str, usize, Duration)> {
     let words: Vec<&str> = line.split(' ').collect();
     let ["measure", path, in_flight, ms] = words[..] else {

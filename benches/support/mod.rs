@@ -1,8 +1,8 @@
 //! The code that the benches share: processes that answer lines, clients in a closed loop, players, plots.
 //!
 //! ```text
-//!   the bench ──lines──▶ Process: this program once more, in a role
-//!                          └── Node of the product, players, clients
+//!   the bench ──lines──▶ Process: this executable again, in a role
+//!                          └── a statekeeper Node, players, clients
 //! ```
 
 pub(crate) mod fleet;
@@ -26,10 +26,10 @@ pub(crate) use process::{Failed, Res};
 
 /// The variable that tells a process of a bench its role.
 pub(crate) const ROLE: &str = "STATEKEEPER_BENCH_ROLE";
-/// The argument that makes this program the guardian of a node.
+/// The argument that makes this executable the guardian of a node.
 pub(crate) const GUARDIAN: &str = "--guardian";
 
-/// Runs the bench or, if this process has a role, plays that role.
+/// Runs the bench or, if this process has a role, that role.
 pub(crate) fn main<F, G>(play: F, drive: impl FnOnce() -> Res<()>) -> ExitCode
 where
     F: FnOnce(String) -> G,
@@ -59,7 +59,7 @@ pub(crate) fn verdict(is_met: bool, target: &str) {
     println!("{:<8}{target}", if is_met { "met" } else { "MISSED" });
 }
 
-/// The command that starts this same program in a role.
+/// The command that starts this same executable in a role.
 pub(crate) fn this(role: &str) -> Res<Command> {
     Ok(in_role(&std::env::current_exe()?, role))
 }
@@ -68,13 +68,13 @@ pub(crate) fn this(role: &str) -> Res<Command> {
 fn in_role(program: &Path, role: &str) -> Command {
     let mut command = Command::new(program);
     command.env(ROLE, role);
-    // The program sets this, too.
+    // The binary sets this, too.
     command.env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
     command
 }
 
-/// The command that starts a node of the product in that role. The node has its files in `dir`, and so finds only the nodes
-/// there. Without `threads`, it has as many threads as there are processors.
+/// The command that starts a statekeeper node in that role. The node has its files in `dir`, and so
+/// discovers only the nodes there. Without `threads`, it has one thread per processor.
 pub(crate) fn node(role: &str, dir: &Path, threads: Option<usize>) -> Res<Command> {
     Ok(node_of(&std::env::current_exe()?, role, dir, threads))
 }

@@ -1,19 +1,19 @@
-//! A node of the product in a process of its own, which carries out these orders:
+//! A statekeeper node in its own process, which executes these commands:
 //!
 //! ```text
-//!   connect PEER                      ->  connected
-//!   await MEMBERS                     ->  there            that many serve, and all copies are in place
-//!   make FROM TO POINTS               ->  made             players that live here
-//!   wake FROM TO                      ->  woken            players, wherever they are at rest
-//!   rest                              ->  resting          no player lives here any more
-//!   census NODE                       ->  HERE KEPT        players that live here; those of them that NODE keeps
-//!   load IN_FLIGHT FROM TO STRANGER_IN ALL START_US  ->  loading
-//!   window FROM_US TO_US              ->  ANSWERS WORST_US US
-//!   latency                           ->  P50 P99          in microseconds, since the last time
-//!   stop                              ->  FAILED REASON    the clients end
-//!   views                             ->  US:MEMBERS:SERVING ...
-//!   leave                             ->  left, or the reason why not
-//!   depart                            ->  departed, or the reason why not: as a program leaves that ends then
+//!   connect PEER          ->  connected
+//!   await MEMBERS         ->  there            that many serve, and all copies are in place
+//!   make FROM TO POINTS   ->  made             creates these players here
+//!   wake FROM TO          ->  woken            activates these passivated players
+//!   rest                  ->  resting          waits until no player is active here
+//!   census NODE           ->  HERE KEPT        active players here; how many of them NODE keeps
+//!   load IN_FLIGHT FROM TO ANY_PLAYER_ONE_IN ALL START_US  ->  loading
+//!   window FROM_US TO_US  ->  ANSWERS WORST_US US
+//!   latency               ->  P50 P99          in microseconds, since the last time
+//!   stop                  ->  FAILED REASON    stops the clients
+//!   views                 ->  US:MEMBERS:SERVING ...
+//!   leave                 ->  left, or the error
+//!   depart                ->  departed, or the error: leaves as a process does that then exits
 //! ```
 
 use std::sync::{Arc, Mutex};
@@ -34,13 +34,13 @@ use super::process::lines;
 use super::timeline::{Timeline, Whom, now_us};
 use super::{GUARDIAN, Res};
 
-/// How many players are made at a time.
+/// How many players are created concurrently.
 const MADE_AT_A_TIME: usize = 512;
 
-/// When this node's view changed: the time, how many members, whether it serves.
+/// This node's view changes: the time, the number of members, and whether it serves.
 type Views = Arc<Mutex<Vec<(u64, usize, bool)>>>;
 
-/// Plays the role of a node.
+/// Runs the role of a node.
 pub(crate) async fn play(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["node", name, idle_ms, shared, ref extras @ ..] => {
@@ -51,14 +51,14 @@ pub(crate) async fn play(role: String) -> Res<()> {
     }
 }
 
-/// Runs the node of that name until its input ends. If `shared`, its players share actors.
+/// Runs the node of that name until its input ends. If `shared`, its players share ractor actors.
 async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_door: bool) -> Res<()> {
     let this = std::env::current_exe()?.into_os_string();
     let config = Config {
         call_timeout: Duration::from_secs(60),
         guardian: Some(vec![this, GUARDIAN.into()]),
         idle: Duration::from_millis(idle_ms),
-        // Otherwise some of a million players would go to rest meanwhile.
+        // Otherwise some of a million players would be passivated meanwhile.
         awake_max: usize::MAX,
         ..Config::new(name)
     };
@@ -223,7 +223,7 @@ impl Role {
     }
 }
 
-/// Asks the door what Prometheus asks, and what the page asks if it is open here.
+/// Polls the HTTP API as Prometheus does, and as the dashboard does if it is open on this node.
 async fn look_in(door: Service, token: Token, has_page: bool) {
     loop {
         for path in ["metrics"].into_iter().chain(has_page.then_some("cluster")) {

@@ -15,7 +15,7 @@ impl Options {
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
             if argument == "--bench" {
-                continue; // what cargo passes to every benchmark
+                continue; // Cargo passes this to every benchmark.
             }
             let value = if values.contains(&argument.as_str()) {
                 arguments

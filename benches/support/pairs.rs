@@ -1,8 +1,10 @@
-//! Compares two kinds of clusters, in pairs of new ones with three nodes each. Clients in every node reward players at random. The figures are
-//! the quartiles of the ratios of the pairs. With `--control`, both clusters are of the first kind: that shows how much the method can tell.
+//! A paired comparison of two kinds of clusters, each new and with three nodes. Clients in every
+//! node reward random players. The figures are the quartiles of the ratios of the pairs. With
+//! `--control`, both clusters are of the first kind, which shows the noise of the method.
 //!
-//! Both clusters run at the same time, and on one core. So whatever else slows the machine slows both. On two cores, equal clusters differ by
-//! a tenth or more, by how their threads happen to wake each other.
+//! Both clusters run at the same time, and on one core. So whatever else slows the machine slows
+//! both. On two cores, equal clusters differ by a tenth or more, depending on how their threads
+//! happen to wake each other.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -18,13 +20,13 @@ use super::timeline::now_us;
 
 pub(crate) const NODES: usize = 3;
 
-/// After this time the disks have all changes.
+/// After this time all changes are on disk.
 pub(crate) const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// The options of a comparison.
 pub(crate) const OPTIONS: [&str; 4] = ["--pairs", "--players", "--in-flight", "--seconds"];
 
-/// Prints what the second kind costs against the first one, which lacks `what`.
+/// Prints the cost of the second kind relative to the first, which lacks `what`.
 pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()> {
     keep_to_one_core()?;
     let modes = [modes[0], modes[usize::from(!options.has("--control"))]];
@@ -34,7 +36,7 @@ pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()
     let (mut cpu, mut memory) = (vec![Vec::new(); in_flights.len()], Vec::new());
     for pair in 0..options.value("--pairs", 20)? {
         let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
-        // The kinds take turns in being started first.
+        // Alternate which kind starts first.
         let start = |which: usize| filled(dirs[which].path(), modes[which], players);
         let mut fleets = [start(pair % 2)?, start(1 - pair % 2)?];
         fleets.rotate_left(pair % 2);
@@ -59,14 +61,15 @@ pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()
     Ok(())
 }
 
-/// A new cluster with so many players.
+/// A new cluster with that many players.
 pub(crate) fn filled(dir: &Path, mode: Mode, players: usize) -> Res<Fleet> {
     let mut fleet = Fleet::start(dir.to_owned(), NODES, mode)?;
     fleet.make(players, 1)?;
     Ok(fleet)
 }
 
-/// The microseconds that all nodes of each cluster together spend on a reward. The load is steady before and after the measured time.
+/// The CPU time per reward of each cluster, in microseconds, summed over its nodes. The load is
+/// steady before and after the measured time.
 fn costs(
     fleets: &mut [Fleet; 2],
     in_flight: usize,
@@ -93,7 +96,7 @@ fn costs(
     Ok(costs)
 }
 
-/// This holds for the processes that this thread starts, too.
+/// Pins this thread to one core. The processes that it starts inherit the affinity.
 fn keep_to_one_core() -> Res<()> {
     let mut cores = CpuSet::new();
     cores.set(sched_getcpu()?)?;

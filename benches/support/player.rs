@@ -5,8 +5,8 @@ use ractor_cluster::RactorMessage;
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
-/// The server type of the players. With `GUEST`, it is the same type under another name, so that a node can host both, one with
-/// shared actors.
+/// The actor type of the players. With `GUEST`, it is the same type under another name, so that a
+/// node can host both, one of them with shared ractor actors.
 pub(crate) struct Points<const GUEST: bool>;
 
 pub(crate) type Player = Points<false>;

@@ -1,4 +1,4 @@
-//! The plots of README.
+//! Draws the plots of the README.
 
 use plotters::coord::Shift;
 use plotters::coord::combinators::BindKeyPoints;
@@ -31,7 +31,7 @@ pub(crate) fn write(file: &str, charts: &[Chart<'_>]) -> Res<()> {
 /// The width of the legend, right of the lines, as a share of the width of the lines.
 const LEGEND: f64 = 0.5;
 
-/// The numbers at an axis: the powers of ten or, if there is at most one, all values.
+/// The ticks of an axis: the powers of ten or, if there is at most one, all values.
 fn ticks(low: f64, high: f64, all: impl Iterator<Item = f64>) -> Vec<f64> {
     let powers = (-9..=9).map(|power| 10_f64.powi(power));
     let powers: Vec<f64> = powers.filter(|tick| (low..=high).contains(tick)).collect();
@@ -44,7 +44,7 @@ fn ticks(low: f64, high: f64, all: impl Iterator<Item = f64>) -> Vec<f64> {
     all
 }
 
-/// The text of a number at an axis, as short as possible.
+/// The label of a tick, as short as possible.
 fn label(value: &f64) -> String {
     match *value {
         v if v >= 1e6 => format!("{}M", v / 1e6),

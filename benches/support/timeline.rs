@@ -1,5 +1,6 @@
-//! Clients that go on while the cluster changes. For each slot of 10 ms, they record the answers and the longest wait. All
-//! processes of a bench count the slots from the same time of the machine's clock.
+//! A load that runs through membership changes. For each slot of 10 ms, the clients record the
+//! number of answers and the longest latency. All processes of a bench count the slots from the
+//! same wall-clock time.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -19,10 +20,10 @@ const SLOT_US: u64 = 10_000;
 const SLOTS: usize = 180_000;
 const HISTOGRAMS: usize = 16;
 const LATENCY_MAX_US: u64 = 600_000_000;
-/// How long a client waits after a failure.
+/// A client's backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// The microseconds of the machine's clock.
+/// The wall-clock time in microseconds.
 pub(crate) fn now_us() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| {
@@ -36,12 +37,12 @@ struct Slot {
     worst_us: AtomicU32,
 }
 
-/// The players that the clients of one node ask.
+/// The players that the clients of one node call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Whom {
     /// The players of this node: from, to.
     pub(crate) own: (usize, usize),
-    /// One request in so many is for any player.
+    /// One request in this many is for any player.
     pub(crate) stranger_in: u32,
     pub(crate) all: usize,
 }
@@ -61,7 +62,7 @@ pub(crate) struct Timeline {
 pub(crate) struct Window {
     pub(crate) answers: u64,
     pub(crate) worst_us: u64,
-    /// How long it was: whole slots.
+    /// The length of the window, rounded to whole slots.
     pub(crate) us: u64,
 }
 
@@ -133,7 +134,7 @@ impl Timeline {
         usize::try_from(slot).unwrap_or(SLOTS).min(SLOTS - 1)
     }
 
-    /// Ends the clients, each after its next answer.
+    /// Stops the clients, each after its next answer.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Relaxed);
     }
@@ -154,7 +155,7 @@ impl Timeline {
         })
     }
 
-    /// The 50th and the 99th percentile of the latencies since the last time.
+    /// The p50 and p99 latency since the last call.
     pub(crate) fn latency(&self) -> Res<(u64, u64)> {
         let mut sum = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3)?;
         for latency in &self.latencies {

@@ -1,4 +1,5 @@
-//! The vitals of nodes whose role a bench defines, and waits for them that end also if the cluster never recovers.
+//! Reads the vitals of nodes in a role that a bench defines, and waits for full replication. The
+//! waits end even if the cluster never recovers.
 //!
 //! ```text
 //!   connect PEER  ->  connected
@@ -28,7 +29,7 @@ pub(crate) fn config(name: &str) -> Res<Config> {
     })
 }
 
-/// Answers the orders above.
+/// Answers the commands above.
 pub(crate) async fn answer(node: &Node, words: &[&str]) -> Res<String> {
     Ok(match words {
         ["connect", peer] => {
@@ -49,8 +50,8 @@ impl Fleet {
         Ok(all.into_iter().map(|(_, vitals)| vitals).collect())
     }
 
-    /// Waits until all nodes serve and no copy is missing, and returns since when that is so. Gives up when the number of missing
-    /// copies has reached no new low for the time `stall`.
+    /// Waits until all nodes serve and no copy is missing, and returns since when that has held.
+    /// Gives up when the number of missing copies has reached no new low for the time `stall`.
     pub(crate) fn replicated(&mut self, stall: Duration) -> Res<Option<Instant>> {
         let members = self.nodes.len() as u64;
         let (mut since, mut fewest, mut progressed) = (None, u64::MAX, Instant::now());
@@ -78,7 +79,7 @@ impl Fleet {
         }
     }
 
-    /// Like [`replicated`](Self::replicated), for a cluster that has no reason not to get there.
+    /// Like [`replicated`](Self::replicated), but a stall is an error.
     pub(crate) fn settle(&mut self) -> Res<()> {
         match self.replicated(Duration::from_secs(30))? {
             Some(_) => Ok(()),

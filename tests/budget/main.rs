@@ -1,18 +1,19 @@
-//! What a reward may cost: allocations, instructions, bytes on the wire. Counts, not seconds, so that a busy machine
-//! changes nothing.
+//! Performance regression tests: the budget of one reward in allocations, instructions and bytes on
+//! the wire. These are counts, not times, so a busy machine does not affect them.
 //!
 //! ```text
-//!   allocations   two nodes in processes of their own, whose allocator counts; what they do while nobody asks is
-//!                 measured before, and taken off
-//!   wire          the same two nodes; rounds in which others used loopback do not count
-//!   instructions  an owner's and a keeper's part in one thread, under valgrind
+//!   allocations   two node processes with a counting allocator; their idle allocations are
+//!                 measured first, and subtracted
+//!   wire          the same two nodes; rounds with other loopback traffic do not count
+//!   instructions  an owner's shard and a keeper's in one thread, under valgrind
 //! ```
 //!
-//! Batches differ from round to round, and disturbances only add: the best of several rounds counts. At `TEST_DEPTH=quick`, the first
-//! one within its budget is the last.
+//! Batching differs from round to round, and noise only adds, so the best of several rounds counts.
+//! At `TEST_DEPTH=quick`, the first round within its budget ends the measurement.
 //!
-//! A figure above its budget fails. One that fell well below says so: then lower the budget. To record all of them anew,
-//! run `TEST_DEPTH=merge cargo test --test budget` and copy what it prints into [`BUDGET`] with a tenth on top.
+//! A figure above its budget fails the test. A figure well below is reported: then lower the
+//! budget. To record all figures again, run `TEST_DEPTH=merge cargo test --test budget`, and copy
+//! the output into [`BUDGET`] with a tenth added.
 
 #[path = "../support/depth.rs"]
 mod depth;
@@ -39,14 +40,15 @@ use support::{ROLE, Res, this};
 #[global_allocator]
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
 
-/// The most that one reward may cost: what was measured, and a tenth.
+/// The most that one reward may cost: the measured value plus a tenth.
 struct Budget {
-    /// Allocations at the owner's node, which has the client, and at the keeper's: one at a time, and 64 at a time.
+    /// Allocations on the owner, which has the client, and on the keeper: with one request in
+    /// flight, and with 64.
     alone_owner: f64,
     alone_keeper: f64,
     many_owner: f64,
     many_keeper: f64,
-    /// Bytes on loopback with all headers, both ways, at 1024 at a time.
+    /// Bytes on loopback with all headers, in both directions, with 1024 requests in flight.
     wire: f64,
     /// Instructions of the protocol and of the encoding of its messages, at owner and keeper together.
     instructions: f64,
@@ -67,15 +69,15 @@ const IS_OPTIMISED: bool = match option_env!("CARGO_PROFILE_DEV_OPT_LEVEL") {
     None => false,
 };
 
-/// How many times each is measured.
+/// How many times each figure is measured.
 const ROUNDS: usize = 5;
-/// How often a round for the wire is tried, until enough of them were undisturbed.
+/// The most attempts to get enough undisturbed rounds for the wire.
 const TRIES: usize = 30;
-/// The share of the bytes of a round that others may have.
+/// The share of a round's bytes that may be other traffic.
 const DISTURBED: f64 = 0.02;
-/// How long is listened whether others use loopback.
+/// How long loopback is monitored for other traffic.
 const LISTEN: Duration = Duration::from_millis(100);
-/// How long is counted what the nodes do by themselves.
+/// How long the idle allocations of the nodes are counted.
 const IDLE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
@@ -91,7 +93,7 @@ async fn play(role: String) -> Res<()> {
 }
 
 fn judge() -> Res<()> {
-    // As the usual harness does it.
+    // Apply test filters as the standard harness does.
     let filters: Vec<String> = std::env::args().skip(1).collect();
     let filters = || filters.iter().filter(|argument| !argument.starts_with('-'));
     if std::env::args().any(|argument| argument == "--list")
@@ -202,7 +204,7 @@ impl Pair {
         ))
     }
 
-    /// What each of them allocates per reward, beyond what it does anyway.
+    /// The allocations of each node per reward, less its idle allocations.
     fn allocations(
         &mut self,
         rewards: u64,
@@ -238,7 +240,7 @@ impl Pair {
         })
     }
 
-    /// The bytes on loopback per reward; none if others never let it alone.
+    /// The bytes on loopback per reward. None if there was always other traffic.
     fn wire(&mut self, rewards: u64, in_flight: usize) -> Res<Option<f64>> {
         let (mut best, mut rounds) = (None, 0);
         for _ in 0..TRIES {
@@ -271,7 +273,7 @@ fn is_enough(figure: f64, budget: f64) -> bool {
     at_depth(figure <= budget, false, false)
 }
 
-/// Allocations of a time.
+/// The allocations during an interval.
 struct Allocated {
     owner: f64,
     keeper: f64,
@@ -284,7 +286,7 @@ fn bytes_per_us(work: impl FnOnce() -> Res<()>) -> Res<f64> {
     Ok((wire_bytes()? - before) as f64 / (now_us() - start).max(1) as f64)
 }
 
-/// Instructions per reward, as the difference of a short and a long run; none without valgrind.
+/// Instructions per reward, as the difference of a short and a long run. None without valgrind.
 fn instructions() -> Res<Option<f64>> {
     if Command::new("valgrind").arg("--version").output().is_err() {
         return Ok(None);

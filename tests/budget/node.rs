@@ -1,9 +1,9 @@
-//! A node that counts what it allocates.
+//! A node that counts its allocations.
 //!
 //! ```text
 //!   connect PEER            ->  connected
-//!   prepare                 ->  ready    players that live here
-//!   give COUNT IN_FLIGHT    ->  given    so many rewards, by so many clients
+//!   prepare                 ->  ready    creates the players here
+//!   give COUNT IN_FLIGHT    ->  given    COUNT rewards, by IN_FLIGHT clients
 //!   allocations             ->  how many there were so far
 //! ```
 
@@ -26,7 +26,7 @@ const PLAYERS: u64 = 1_000;
 pub(crate) async fn run(name: &str) -> Res<()> {
     let config = Config {
         call_timeout: Duration::from_secs(60),
-        // However busy the machine is, nobody is taken for lost.
+        // However busy the machine is, no node may be evicted.
         timings: Timings {
             lease: Millis(30_000),
             promise: Millis(36_000),

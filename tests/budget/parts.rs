@@ -1,5 +1,5 @@
-//! An owner's part and a keeper's in one thread, with every message encoded and decoded: for a machine that counts
-//! instructions.
+//! An owner's shard and a keeper's in one thread, with every message serialized and deserialized,
+//! for counting instructions.
 
 use std::convert::Infallible;
 
@@ -16,10 +16,10 @@ use crate::support::Res;
 use crate::support::player::name;
 
 const PLAYERS: u64 = 1_000;
-/// So many requests are given before their messages are delivered.
+/// This many requests are submitted before their messages are delivered.
 const IN_FLIGHT: u64 = 64;
 
-/// Two parts.
+/// The owner's shard and the keeper's.
 struct Pair {
     ids: [NodeId; 2],
     parts: [Part; 2],
@@ -28,7 +28,7 @@ struct Pair {
     answered: u64,
 }
 
-/// Gives so many rewards, and fails if one of them is not acknowledged.
+/// Gives that many rewards, and fails if one of them is not acknowledged.
 pub(crate) fn run(rewards: u64) -> Res<()> {
     let ids = ["a@h", "b@h"].map(|name| NodeId::new(name, 1));
     let view = View {

@@ -1,4 +1,4 @@
-//! Names by prefix, page by page, and counted.
+//! Key scans: listing by prefix, pagination, and counting.
 
 use futures_util::future::try_join_all;
 use futures_util::stream;
@@ -22,7 +22,7 @@ async fn create(node: &Node, prefix: &str, count: u64) -> Result<Vec<String>, Ca
     Ok(names)
 }
 
-/// Asks again while the cluster cannot answer.
+/// Retries while the error is temporary.
 async fn known<T>(ask: impl AsyncFn() -> Result<T, CallError>) -> Result<T, BoxError> {
     let answer = async {
         loop {
@@ -62,7 +62,7 @@ async fn pages_go_on_through_any_node_and_across_a_loss() -> Res {
 #[tokio::test]
 async fn many_names_are_counted_and_listed_once_each() -> Res {
     let node = Hall::default().solo().await?;
-    // From `merge` on, a part has several ranges.
+    // From the depth `merge` on, a shard has several ranges.
     let count = at_depth(500, 20_000, 90_000);
     let wanted = create(&node, "a", count).await?;
     create(&node, "b", 7).await?;

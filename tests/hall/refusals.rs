@@ -1,4 +1,4 @@
-//! A handler refuses with a type, and changes nothing.
+//! Typed refusals: a handler that refuses changes nothing.
 
 use statekeeper::Outcome;
 

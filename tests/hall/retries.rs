@@ -1,4 +1,4 @@
-//! `retry_for` tries until the outcome is known.
+//! `retry_for` retries until the outcome is known.
 
 use statekeeper::{CallError, Outcome};
 
@@ -11,7 +11,7 @@ async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
     let impatient = opera(&node).timeout(MOMENT);
     let open_late = async {
         until(|| !hall.runs().is_empty()).await;
-        // A call that began later has given up, so the first try has, too.
+        // Once a later call has timed out, the first attempt has, too.
         let plain = node.server::<Hall>("opera").timeout(10 * MOMENT);
         assert!(plain.call(Call::Show).await.is_err());
         hall.is_open.store(true, SeqCst);

@@ -1,4 +1,4 @@
-//! The time of a call, and timers with names.
+//! The time that a handler sees, and named timers.
 
 use statekeeper::door::Question;
 use statekeeper::{CallError, Outcome, TIMERS_MAX};

@@ -1,4 +1,5 @@
-//! The spans of a caller reach each handler, wherever it runs. The subscriber is that of a whole process, so the test starts itself again.
+//! Distributed tracing: a caller's spans reach each handler, on any node. The subscriber is global
+//! to its process, so the test re-executes itself.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -26,7 +27,7 @@ struct Desk;
 enum Call {
     /// Calls the purse, casts to the office, and sets a timer.
     Buy(ReplyTo<()>),
-    /// Logs this, after a wait.
+    /// Logs this text after yielding.
     Say(String, ReplyTo<()>),
     Crash(ReplyTo<()>),
 }
@@ -119,7 +120,7 @@ impl Seen {
             .to_owned()
     }
 
-    /// The exported span in which this was logged.
+    /// The exported span in which this text was logged.
     async fn exported(&self, text: &str) -> SpanData {
         self.span(|span| span.events.iter().any(|event| event.name == text))
             .await
@@ -147,7 +148,7 @@ impl Seen {
     }
 }
 
-/// Has a server log a text, for the request of that id.
+/// Makes an actor log a text, in the span of the request with that id.
 async fn say(node: &Node, key: &str, id: u32, text: &str) -> Result<(), CallError> {
     let desk = node.server::<Desk>(key).retry_for(PATIENCE);
     let call = desk.call(|to| Call::Say(text.to_owned(), to));
@@ -175,7 +176,7 @@ async fn play() -> Res {
     let at_opera =
         |name: &str, id: u32| span("opera", name, &format!(" caller=request{{id={id}}}"));
 
-    // The first call, one on the server's node, and one from another node look alike.
+    // The first call, a local call and a remote call all have the same spans.
     for (id, node) in [(1, 0), (2, 0), (3, 1)] {
         let text = format!("hello {id}");
         say(&cluster.node(node), "opera", id, &text).await?;
@@ -211,7 +212,7 @@ async fn play() -> Res {
     assert!(matches!(crashed, Err(CallError::Crashed(_))));
     assert_eq!(seen.spans_of("out of tickets").await, at_opera("Crash", 6));
 
-    // Calls that wait in one queue keep their own spans, also while their server moves.
+    // Calls that wait in one queue keep their own spans, also while their actor fails over.
     let node = cluster.node(1);
     let texts: Vec<(u32, String)> = (100..120).map(|id| (id, format!("waited {id}"))).collect();
     let calls = texts

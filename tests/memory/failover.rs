@@ -1,4 +1,4 @@
-//! A full cluster loses a node.
+//! Failover in a cluster whose memory is full.
 
 use statekeeper::Status;
 
@@ -11,7 +11,8 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
     cluster.kill(3).await;
     cluster.ready().await?;
     let (mut stored, _) = fill(&nodes(&cluster, &[0, 1, 2])).await;
-    // With another name, three nodes share the keys in another way, and one may get more than it had.
+    // With another name, the keys are distributed differently over three nodes, and one may get
+    // more than it had.
     for number in stored.split_off(stored.len() * 88 / 100) {
         text(&cluster.node(0), number).delete().await?;
     }
@@ -34,7 +35,8 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
     assert_eq!(survivors[0].whereis::<Text>("none").await?, None);
     read_all(&survivors, &stored).await?;
 
-    // A write that does not grow goes on if its actor has a backup, and is not done otherwise.
+    // A write that does not grow the state succeeds if its actor has a backup, and is not executed
+    // otherwise.
     let (mut backed_up, mut unbacked) = (Vec::new(), Vec::new());
     for number in stored.drain(..60) {
         match set(&text(&survivors[number % 2], number), 'b', BYTES).await {
