@@ -1,4 +1,5 @@
-//! Makes a typed call from a plain value, and names its errors. The doors for HTTP and for Erlang both call servers through this module.
+//! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API and
+//! the Erlang listener both call actors through this module.
 
 mod loose;
 
@@ -12,25 +13,25 @@ use crate::gen_server::handle::Server;
 
 pub(crate) use loose::read;
 
-/// How often a call with an id is sent again if its answer gets lost with a node.
+/// The retry limit for a call with an id whose reply is lost with a node.
 const RESENDS_MAX: usize = 2;
 
-/// Why a call from another language has no answer.
+/// Why a call from another language failed.
 #[derive(Debug)]
 pub enum Unanswered {
-    /// The value is no call of that server type, for this reason. Nothing was sent.
+    /// The value is not a valid call of that actor type, for this reason. Nothing was sent.
     BadCall(String),
-    /// The call was sent.
+    /// The call was sent, and failed.
     Call(CallError),
 }
 
-/// Reads a call of that server type.
+/// Deserializes a call of that actor type.
 pub fn call_of<G: GenServer>(call: &mut Value) -> Result<G::Call, Unanswered> {
     let bad = |reason| Unanswered::BadCall(format!("this is no call of '{}': {reason}", G::NAME));
     read(call).map_err(bad)
 }
 
-/// Calls a server, and returns its answer as it was written.
+/// Calls an actor, and returns its reply as an untyped value.
 pub async fn call<G: GenServer>(server: &Server<G>, mut call: Value) -> Result<Value, Unanswered> {
     let mut resends = if server.has_id() { RESENDS_MAX } else { 0 };
     loop {
@@ -42,13 +43,13 @@ pub async fn call<G: GenServer>(server: &Server<G>, mut call: Value) -> Result<V
     }
 }
 
-/// A value in MessagePack, as nodes write states and answers.
+/// Serializes a value to MessagePack, as nodes do with states and replies.
 pub fn packed(value: &impl Serialize) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     encoding::append(value, &mut bytes).map(|()| bytes)
 }
 
-/// A word for programs. It never changes.
+/// The machine-readable code of an error. Codes never change.
 pub fn code(error: &CallError) -> &'static str {
     match error {
         CallError::Alone
@@ -69,7 +70,7 @@ pub fn code(error: &CallError) -> &'static str {
     }
 }
 
-/// The word for an outcome. It never changes.
+/// The machine-readable name of an outcome. These names never change.
 pub fn word(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::NotDone => "not_done",

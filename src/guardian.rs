@@ -1,24 +1,28 @@
-//! The guardian: a small process beside each node that tells the other members when the node's process has ended.
+//! The guardian: a small process beside each node that notifies the other members when the node's
+//! process has ended. It makes failure detection and failover fast after a crash.
 //!
-//! A node that falls silent may still live, so the others have to wait until its lease has run out before they hand its
-//! servers to somebody else. If somebody *witnessed* the end of the process, nobody has to wait. The operating system is
-//! such a witness, but only on the same machine. A connection that ended, or a new one that is refused, proves nothing
-//! (a firewall does that, too). So each node starts a child process, and gives it a last will: a message (an obituary that
-//! names this one life of the node, proven with the cookie), and the members to send it to.
+//! A silent node may still be alive, so the other members must wait for its lease to expire before
+//! they take over its actors. If the end of the process was *witnessed*, nobody has to wait. The
+//! operating system is such a witness, but only on the same machine. A closed or refused connection
+//! proves nothing, since a firewall can cause both. So each node starts a child process and gives
+//! it a *last will*: a death notice, and the members to send it to. The death notice names one
+//! incarnation of the node, and is authenticated with the cookie.
 //!
 //! ```text
-//!   node ── will, anew with each view ──▶ guardian        node's process ends: kill -9, out of memory, abort
-//!                                            │  end of input, then another parent: the kernel reaped the node
-//!                                            └── obituary ──▶ members: known dead, a view without it at once
+//!   node ── will, with each view ──▶ guardian
+//!                                       │  the node's process ends: kill -9, out of memory, abort
+//!                                       │  end of input, then a new parent: the node is gone
+//!                                       └── death notice ──▶ members: known dead, evicted at once
 //! ```
 //!
-//! The guardian speaks only after two things have happened: its input has ended, and the kernel has given it another
-//! parent, which the kernel does only when the last thread of the old one is gone. If the guardian is lost as well (with
-//! the whole machine, its network, or by `pkill`), nobody speaks, and the others wait until the lease has run out.
+//! The guardian sends the notice only after two events: its input has ended, and the kernel has
+//! reparented it. The kernel does that only when the last thread of the old parent is gone. If the
+//! guardian is lost as well (with the whole machine, its network, or by `pkill`), no notice is
+//! sent, and the members wait for the lease to expire.
 //!
-//! The name for such a message is MQTT's (last will); the reasoning is that of Falcon's spies (Leners et al., *Detecting
-//! failures in distributed systems with the Falcon spy network*, SOSP 2011): a failure detector that is told by the layer
-//! that knows, and otherwise waits.
+//! The term *last will* is MQTT's. The reasoning is that of Falcon's spies (Leners et al.,
+//! *Detecting failures in distributed systems with the Falcon spy network*, SOSP 2011): the failure
+//! detector is notified by the layer that knows for certain, and otherwise falls back to a timeout.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -37,32 +41,32 @@ use tokio::time::timeout;
 
 use crate::log::warn;
 
-/// The longest will: the addresses of the largest view.
+/// The maximum size of a last will: enough for the addresses of the largest view.
 const WILL_MAX: u32 = 1 << 20;
-/// How long the guardian waits for the kernel to reap its parent after its input has ended.
+/// How long the guardian waits to be reparented after its input has ended.
 const REAPED_MAX: Duration = Duration::from_secs(60);
-/// How often the guardian checks this.
+/// The polling interval during that wait.
 const REAPED_LOOK: Duration = Duration::from_millis(1);
-/// How often the guardian tries to tell a member, and how long each try may take.
+/// The number of attempts to notify a member, and the timeout of each attempt.
 const TRIES: usize = 3;
 const TRY_MAX: Duration = Duration::from_secs(1);
-/// The most addresses of one member that are tried.
+/// How many addresses of one member are tried at most.
 const ADDRESSES_MAX: usize = 8;
-/// How many members are told at a time.
+/// How many members are notified concurrently.
 const AT_A_TIME: usize = 64;
-/// How often a node looks whether its guardian still runs.
+/// The interval at which a node checks that its guardian still runs.
 const GUARDIAN_LOOK: Duration = Duration::from_secs(1);
-/// How often a node replaces a guardian that has ended. Somebody who ends even more guardians wants none.
+/// The restart limit for the guardian. Whoever kills more guardians than this wants none.
 const REPLACED_MAX: u32 = 10;
 
-/// The orders that a guardian carries out when its node's process has ended.
+/// A last will: what the guardian sends, and to whom, when its node's process has ended.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Will {
-    /// The node's process.
+    /// The id of the node's process.
     parent: u32,
-    /// The message to send.
+    /// The serialized death notice.
     obituary: Vec<u8>,
-    /// The addresses of the members to tell.
+    /// The addresses of the members to notify.
     heirs: Vec<String>,
 }
 
@@ -74,9 +78,9 @@ pub(crate) struct Guardian {
 
 #[derive(Debug)]
 enum Order {
-    /// Replace the will.
+    /// Replace the last will.
     Entrust(Will),
-    /// Withdraw the will, and report when that is done.
+    /// Withdraw the last will, and report when that is done.
     Dismiss(oneshot::Sender<()>),
 }
 
@@ -84,22 +88,23 @@ impl Guardian {
     /// Starts the guardian's process.
     ///
     /// # Errors
-    /// There is no such command, or the system does not start it.
+    /// The command does not exist, or the system cannot start it.
     pub(crate) fn start(command: &[OsString]) -> io::Result<Self> {
         let child = spawn(command)?;
         let (orders, given) = channel();
         let command = command.to_vec();
-        // Writing to a pipe may block, so a thread of its own does it. The thread ends with this `Guardian`.
+        // Writing to a pipe may block, so a dedicated thread does it. The thread ends with this
+        // `Guardian`.
         thread::Builder::new()
             .name("guardian".to_owned())
             .spawn(move || keep(&command, child, &given))?;
         Ok(Self { orders })
     }
 
-    /// Replaces the will: the message, and the members to tell.
+    /// Replaces the last will: the death notice, and the members to notify.
     pub(crate) fn entrust(&self, obituary: Vec<u8>, heirs: Vec<String>) {
         let parent = std::process::id();
-        // This fails if there is no guardian any more, which the log has said.
+        // This fails if there is no guardian any more, which has been logged already.
         let _ = self.orders.send(Order::Entrust(Will {
             parent,
             obituary,
@@ -107,8 +112,9 @@ impl Guardian {
         }));
     }
 
-    /// Withdraws the will, and ends the guardian. Waits until the guardian has been told, or is gone, but not longer
-    /// than [`TRY_MAX`]. A guardian that was not told in time may still speak when this process has ended.
+    /// Withdraws the last will, and ends the guardian. Waits until the withdrawal is written or the
+    /// guardian is gone, for at most [`TRY_MAX`]. After a timeout, the guardian may still send the
+    /// death notice when this process has ended.
     pub(crate) async fn dismiss(&self) {
         let (told, done) = oneshot::channel();
         let _ = self.orders.send(Order::Dismiss(told));
@@ -123,7 +129,7 @@ fn spawn(command: &[OsString]) -> io::Result<Child> {
     Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
-        // The guardian must not keep our output open: somebody may wait for its end.
+        // The guardian must not keep our output open, because a reader may be waiting for EOF.
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         // Signals of the terminal, such as Ctrl-C, are for the node only.
@@ -131,8 +137,8 @@ fn spawn(command: &[OsString]) -> io::Result<Child> {
         .spawn()
 }
 
-/// Passes the orders on to the guardian, and replaces a guardian that has ended. Returns when the node has dismissed or
-/// dropped its [`Guardian`], or no other guardian can be started.
+/// Supervises the guardian: forwards commands to it, and restarts it if it ends. Returns when the
+/// node has dismissed or dropped its [`Guardian`], or when no new guardian can be started.
 fn keep(command: &[OsString], mut child: Child, orders: &Receiver<Order>) {
     let mut last = None;
     let mut replaced = 0;
@@ -140,11 +146,11 @@ fn keep(command: &[OsString], mut child: Child, orders: &Receiver<Order>) {
         match orders.recv_timeout(GUARDIAN_LOOK) {
             Ok(Order::Entrust(will)) => {
                 last = Some(will);
-                // If the guardian is gone, its successor gets the will.
+                // If the guardian is gone, its successor gets the last will.
                 let _ = write(&mut child, &last);
             }
             Ok(Order::Dismiss(told)) => {
-                // If this fails, the guardian is gone, and tells nobody.
+                // If this fails, the guardian is gone and notifies nobody.
                 let _ = write(&mut child, &None);
                 let _ = told.send(());
                 break;
@@ -190,11 +196,14 @@ fn frame(will: &Option<Will>) -> io::Result<Vec<u8>> {
     Ok([&length.to_be_bytes()[..], &body].concat())
 }
 
-/// Runs the guardian. The program that [`Config::guardian`](crate::config::Config::guardian) names calls this, and the
-/// node itself must start that program. Reads wills from standard input, and carries the last one out if the node's
-/// process has ended without withdrawing it. Returns when nothing is left to do: at most some seconds after the node.
+/// Runs the guardian. Call this from the program that
+/// [`Config::guardian`](crate::config::Config::guardian) names. The node itself must start that
+/// program. This reads last wills from standard input, and executes the latest one if the node's
+/// process ends without withdrawing it. It returns when nothing is left to do, at most some seconds
+/// after the node has ended.
 pub fn watch() {
-    // On a thread of its own, since the caller may be inside a runtime, and no other one can end there.
+    // Use a separate thread, since the caller may be inside a tokio runtime, where another runtime
+    // cannot be dropped.
     let _ = thread::spawn(outlive_signals).join();
     let last = last_will(&mut io::stdin().lock(), parent_id());
     if let Some(will) = last
@@ -204,10 +213,12 @@ pub fn watch() {
     }
 }
 
-/// Makes this process ignore the signals that a service manager sends to all processes of a unit. The guardian has to outlive the
-/// node, to tell the others of its end. It ends by itself soon after the node.
+/// Makes this process ignore the signals that a service manager sends to all processes of a unit.
+/// The guardian must outlive the node to send the death notice. It exits by itself soon after the
+/// node.
 fn outlive_signals() {
-    // tokio has safe functions for signals. They need a runtime at first. A signal with a listener never ends the process again.
+    // tokio has a safe API for signals, which needs a runtime only for registration. Once a signal
+    // has had a listener, it never ends the process again.
     let Ok(runtime) = Builder::new_current_thread().enable_io().build() else {
         return;
     };
@@ -217,13 +228,15 @@ fn outlive_signals() {
         SignalKind::hangup(),
         SignalKind::interrupt(),
     ] {
-        // If this fails, the signal ends the guardian, and the others wait until the node's lease has run out.
+        // If this fails, the signal ends the guardian, and the members wait for the node's lease to
+        // expire.
         let _ = signal(kind);
     }
 }
 
-/// Reads the last whole will before the end of the input. None if the node is not this process's parent, for example
-/// because a shell is between them: then another parent says nothing about the node.
+/// Returns the last complete will before the end of the input. None if the node is not this
+/// process's parent, for example because a shell is between them: then being reparented proves
+/// nothing about the node.
 fn last_will(input: &mut impl Read, parent: u32) -> Option<Will> {
     let mut last = None;
     loop {
@@ -246,12 +259,13 @@ fn next_will(input: &mut impl Read) -> io::Result<Option<Will>> {
     postcard::from_bytes(&body).map_err(io::Error::other)
 }
 
-/// Whether the node's process is gone: then the kernel has given this process another parent.
+/// Waits until the kernel has reparented this process, which proves that the node's process is
+/// gone. Returns false on timeout.
 fn is_orphaned(will: &Will) -> bool {
     let deadline = Instant::now() + REAPED_MAX;
     while parent_id() == will.parent {
         if Instant::now() >= deadline {
-            return false; // the node lives, and has only closed our input
+            return false; // the node is alive, and has only closed our input
         }
         thread::sleep(REAPED_LOOK);
     }
@@ -269,7 +283,8 @@ impl Will {
         }
     }
 
-    /// Tells whoever listens at the addresses of a member. All at once, since one of them may lead nowhere.
+    /// Sends the death notice to all addresses of a member. It does so concurrently, since some of
+    /// them may be unreachable.
     fn tell_at_all_addresses(&self, heir: &str) {
         let addrs = heir.to_socket_addrs().into_iter().flatten();
         let addrs = Vec::from_iter(addrs.take(ADDRESSES_MAX));
@@ -280,7 +295,7 @@ impl Will {
         });
     }
 
-    /// Tells one member, and waits until it has confirmed.
+    /// Sends the death notice to one address, and waits for the acknowledgement.
     fn tell(&self, addr: SocketAddr) -> io::Result<()> {
         let mut stream = TcpStream::connect_timeout(&addr, TRY_MAX)?;
         stream.set_read_timeout(Some(TRY_MAX))?;
@@ -307,7 +322,7 @@ mod tests {
         wills.iter().flat_map(|will| frame(will).unwrap()).collect()
     }
 
-    /// The last will of this process, as its guardian reads it.
+    /// Parses the input as the guardian of this process would.
     fn heard(mut input: &[u8]) -> Option<Will> {
         last_will(&mut input, std::process::id())
     }

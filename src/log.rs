@@ -1,8 +1,9 @@
-//! What a node tells people: the events that it logs, [why](unlinked) it has no link to others, and that its threads are
-//! [blocked].
+//! Logging: panic-safe wrappers for `tracing`, rate limiting, and diagnostics for [missing
+//! links](unlinked) and [blocked] threads.
 //!
 //! The subscriber belongs to the application and may panic, for example when its disk is full or
-//! its pipe is broken. Then the event is lost, and nothing else: a panic would end the actor that logs.
+//! its pipe is broken. Such a panic is caught and only loses the event. Otherwise it would end the
+//! ractor actor that logs.
 
 pub(crate) mod blocked;
 pub(crate) mod repeats;
@@ -11,13 +12,13 @@ pub(crate) mod unlinked;
 
 use crate::panics::caught;
 
-/// Passes an event to the application's subscriber.
+/// Passes an event to the application's subscriber, and catches its panics.
 pub(crate) fn pass(event: impl FnOnce()) {
     caught(event);
 }
 
-/// Escapes what would end the line, control a terminal, or turn the direction of the text; quotes stay as they are. For texts that
-/// clients choose.
+/// Escapes line breaks, terminal controls and bidirectional overrides, but not quotes. Use it for
+/// text from clients, to prevent log injection.
 pub(crate) fn one_line(text: &str) -> String {
     let is_harmful = |c: char| {
         let turns = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
@@ -45,7 +46,7 @@ macro_rules! warn_ {
 macro_rules! error_ {
     ($($event:tt)*) => { $crate::log::event!(ERROR, error, $($event)*) };
 }
-/// An event of a level that nobody wants costs one comparison.
+/// Logs an event. An event of a disabled level costs one comparison.
 macro_rules! event_ {
     ($level:ident, $macro:ident, $($event:tt)*) => {
         if ::tracing::Level::$level <= ::tracing::level_filters::LevelFilter::current() {

@@ -1,4 +1,4 @@
-//! The door for Erlang, as a program on the library opens it, and as a real Erlang node uses it.
+//! Tests of the Erlang listener, as an application opens it and a real Erlang node uses it.
 
 mod calls;
 mod guard;
@@ -113,7 +113,7 @@ impl Scene {
             .epmd_port(epmd_port)
     }
 
-    /// A shell in which `N` is the node, and `Call(Request)` calls the carts.
+    /// Opens a shell in which `N` is the node, and `Call(Request)` calls the carts.
     fn shell(&self, epmd: &Epmd, name: &str, options: &[&str]) -> Shell {
         let mut shell = epmd.shell(&self.sandbox, name, options);
         let names = format!(
@@ -125,7 +125,7 @@ impl Scene {
     }
 }
 
-/// `wait` ends after an `open`.
+/// The module `lab`. Its function `wait` returns after an `open`.
 async fn lab(
     gate: Arc<Semaphore>,
     function: String,
@@ -143,7 +143,7 @@ async fn lab(
     Ok(Term::atom("ok"))
 }
 
-/// Runs a test with an epmd, a node and a shell, if there is an Erlang.
+/// Runs a test with an epmd, a node and a shell, if Erlang is installed.
 fn with_shell(test: impl FnOnce(&mut Epmd, &mut Scene, &mut Shell)) {
     let Some(mut epmd) = Epmd::start() else {
         return;

@@ -1,4 +1,4 @@
-//! The shell's side of the door.
+//! The client side of the admin socket: finds a running node and sends it requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,26 +14,28 @@ use crate::net::names::PeerSpec;
 use crate::net::registry::{Entry, Registry};
 use crate::protocol::types::NodeName;
 
-/// The longest answer, in bytes: a list of millions of servers. A longer one is an error for the shell that asked.
+/// The maximum size of a response, in bytes: enough for a list of millions of actors. The shell
+/// gets an error for a longer one.
 const ANSWER_MAX: u64 = 1 << 30;
-/// How long a node may take to acknowledge a question. A node that takes longer is stopped or hangs, and its shell must
-/// not wait for ever.
+/// The timeout for a node to acknowledge a request. A node that takes longer is stopped or hung,
+/// and the shell must not wait for ever.
 const HEARD_MAX: Duration = Duration::from_secs(5);
-/// How often a shell tries to connect to a node that has no door yet.
+/// The retry interval for connecting to a node that has no admin socket yet.
 const KNOCK_PAUSE: Duration = Duration::from_millis(100);
 
-/// A shell's handle to a running node: one of this user on this machine, or one that such a node is linked to.
+/// A shell's handle to a running node: a local node of this user, or a remote node that a local one
+/// is linked to.
 #[derive(Clone, Debug)]
 pub struct Attached {
     pub(super) name: NodeName,
     pub(super) registry: Registry,
-    /// The node of this machine that passes our questions on. None if the wanted node runs here itself.
+    /// The local node that proxies our requests. None if the target node is local.
     pub(super) via: Option<NodeName>,
 }
 
 impl Attached {
-    /// Finds the running node that is called `name`: its whole name, or the part before the `@`. `data` must be the same as
-    /// [`Config::data`](crate::config::Config::data) of that node.
+    /// Finds the running node called `name`, which is its full name or the text before the `@`.
+    /// `data` must equal that node's [`Config::data`](crate::config::Config::data).
     ///
     /// # Errors
     /// [`AttachError::NotRunning`], [`AttachError::Ambiguous`] and [`AttachError::Registry`].
@@ -42,8 +44,9 @@ impl Attached {
         Self::in_registry(name, registry)
     }
 
-    /// Finds a node as [`to`](Self::to) does. If none of that name runs here, finds one on another machine that a node of this one is
-    /// linked to, and asks it through that node. So the two machines need no other way than that of the cluster.
+    /// Finds a node as [`to`](Self::to) does. If no local node has that name, looks for a remote
+    /// node that a local one is linked to, and proxies requests through the local one. So the two
+    /// machines need no connection other than the cluster's own.
     ///
     /// # Errors
     /// [`AttachError::NotRunning`] if no node runs here at all, [`AttachError::Ambiguous`], and [`AttachError::Registry`].
@@ -81,7 +84,8 @@ impl Attached {
         Err(AttachError::Registry(format!("{nobody}; {why}")))
     }
 
-    /// The whole names of the nodes that this one is linked to, and that `name` can mean; or why it has no link.
+    /// Returns the full names of this node's linked peers that match `name`, or the reason why it
+    /// has no such link.
     async fn find_linked(&self, name: &str) -> (&Self, Answer) {
         let errand = Errand::Find(name.to_owned()).written();
         let found = match timeout(HEARD_MAX, self.exchange(&errand)).await {
@@ -136,12 +140,13 @@ impl Attached {
         &self.name
     }
 
-    /// Asks the node a question, and returns the answer. If the future is dropped earlier, the question may or may not
-    /// be carried out.
+    /// Sends a request to the node and returns the response. If the future is dropped early, the
+    /// request may or may not be executed.
     ///
     /// # Errors
-    /// [`AttachError::Gone`], [`AttachError::Silent`] and [`AttachError::Broken`]. They name the node of this machine that was asked. If
-    /// that one cannot reach the wanted node, the answer says so.
+    /// [`AttachError::Gone`], [`AttachError::Silent`] and [`AttachError::Broken`]. These errors
+    /// name the local node that got the request. If that node cannot reach the target node, the
+    /// [`Answer`] reports it.
     pub async fn ask(&self, question: &Question) -> Result<Answer, AttachError> {
         let question = written(question);
         let question = match self.via {
@@ -151,7 +156,7 @@ impl Attached {
         self.exchange(&question).await
     }
 
-    /// The node of this machine that we ask.
+    /// The local node that receives our requests.
     fn host(&self) -> &NodeName {
         self.via.as_ref().unwrap_or(&self.name)
     }
@@ -192,7 +197,8 @@ impl Attached {
         }
     }
 
-    /// Connects to the node. Tries again while the node runs without a door: it is about to start, or to stop.
+    /// Connects to the node. Retries while the node runs without an admin socket, which happens
+    /// during startup and shutdown.
     async fn knock(&self) -> Result<UnixStream, AttachError> {
         loop {
             let connected = through(self.registry.dir(), self.host(), |path| {

@@ -1,4 +1,4 @@
-//! The node's side of the door.
+//! The node's side of the admin socket: accepts shells, and executes or proxies their requests.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -19,37 +19,39 @@ use crate::net::registry::Registry;
 use crate::net::{Answerer, Net, QUESTION_MAX};
 use crate::protocol::types::NodeName;
 
-/// How many questions a node answers at a time, and as many again from other nodes. Further shells wait until one of them is answered.
+/// The concurrency limit for requests from local shells. Requests proxied by other nodes have a
+/// separate limit of the same size. Further shells wait for a free slot.
 const QUESTIONS_MAX: u32 = 16;
-/// How long a shell may take to ask, and to read its answer; then the node hangs up.
+/// The timeout for a shell to send its request, and to read the response. Then the node closes the
+/// connection.
 const SHELL_MAX: Duration = Duration::from_secs(10);
-/// How long a stopping node waits until its last answers are read.
+/// How long graceful shutdown waits for the last responses to be read.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
-/// The pause after a connection that could not be accepted, for example without file descriptors.
+/// The backoff after a failed `accept`, for example when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Carries out questions.
+/// The application's handler, which executes requests.
 pub(crate) type Commands = Arc<dyn Fn(Question) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// The node's side.
+/// An open admin socket.
 #[derive(Debug)]
 pub(crate) struct Door {
     pub(super) socket: PathBuf,
-    /// This user, who alone may ask.
+    /// The uid of the only user who may send requests.
     user: u32,
-    /// One permit for each question that is being answered.
+    /// One permit for each local request in progress.
     places: Arc<Semaphore>,
-    /// The same, for the questions that come from other nodes. With places of their own, two nodes that ask each other never wait for
-    /// each other's places.
+    /// One permit for each request proxied by another node. The separate pool keeps two nodes that
+    /// proxy to each other from deadlocking on each other's permits.
     guests: Arc<Semaphore>,
 }
 
 impl Door {
-    /// Opens the door of the node called `name`. This process has claimed the name, so an existing socket belongs to a
-    /// dead node.
+    /// Opens the admin socket of the node called `name`. This process has claimed the name, so an
+    /// existing socket file is stale.
     ///
     /// # Errors
-    /// If the socket cannot be made.
+    /// The socket cannot be created.
     pub(crate) fn open(registry: &Registry, name: &NodeName) -> io::Result<(Self, UnixListener)> {
         let socket = registry.dir().join(file_name(name));
         match fs::remove_file(&socket) {
@@ -67,7 +69,7 @@ impl Door {
         Ok((door, listener))
     }
 
-    /// Answers every shell that connects, here or through another node, until the future is dropped.
+    /// Serves local and proxied requests until the future is dropped.
     pub(crate) async fn serve(&self, listener: UnixListener, commands: Commands, net: Net) {
         let of_guests = Arc::clone(&commands);
         let answerer = Arc::new(Answerer {
@@ -84,18 +86,18 @@ impl Door {
                 continue;
             };
             let Ok(place) = Arc::clone(&self.places).acquire_owned().await else {
-                return; // only a closed semaphore fails, and nobody closes it
+                return; // fails only if the semaphore is closed, which never happens
             };
             let (user, commands, net) = (self.user, Arc::clone(&commands), net.clone());
             tokio::spawn(async move {
-                // A shell that has gone needs no answer.
+                // A shell that has disconnected needs no response.
                 let _ = answer(stream, user, &commands, &net).await;
                 drop(place);
             });
         }
     }
 
-    /// Closes the door. Earlier questions are still answered.
+    /// Removes the socket file. Requests in progress are still answered.
     pub(crate) fn close(&self) {
         if let Err(error) = fs::remove_file(&self.socket)
             && error.kind() != io::ErrorKind::NotFound
@@ -104,7 +106,8 @@ impl Door {
         }
     }
 
-    /// Waits until every question is answered, and its answer read. Gives up after [`DRAIN_MAX`].
+    /// Waits until every request is answered and its response is read. Times out after
+    /// [`DRAIN_MAX`].
     pub(crate) async fn drained(&self) {
         let all = async {
             let _here = self.places.acquire_many(QUESTIONS_MAX).await;
@@ -114,7 +117,7 @@ impl Door {
     }
 }
 
-/// Reads one question and answers it.
+/// Reads one request and answers it.
 async fn answer(
     mut stream: UnixStream,
     user: u32,
@@ -127,7 +130,7 @@ async fn answer(
     let mut question = Vec::new();
     let mut asked = (&mut stream).take(QUESTION_MAX as u64);
     timeout(SHELL_MAX, asked.read_to_end(&mut question)).await??;
-    // This fails if the shell has given up meanwhile. Then nothing is carried out.
+    // This fails if the shell has already timed out. Then the request is not executed.
     stream.write_all(&[HEARD]).await?;
     let answer = match question.split_first() {
         Some((&ERRAND, errand)) => match postcard::from_bytes(errand) {

@@ -1,7 +1,8 @@
-//! What a shell and a node say to each other, and through which socket.
+//! The wire protocol of the admin socket, and the socket's path.
 //!
-//! A shell writes its question, and closes its end. The node acknowledges that with one byte, and writes its answer. Shells and nodes of
-//! neighbouring releases understand each other, so these bytes never change: `tests/wire` has them.
+//! A shell sends its request and half-closes the connection. The node acknowledges with one byte
+//! and then sends its response. Shells and nodes of adjacent releases must interoperate, so the
+//! format never changes. `tests/wire` has golden copies.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,61 +14,63 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::types::NodeName;
 
-/// The byte by which a node acknowledges a question, before it carries the question out.
+/// The byte that acknowledges a request. The node sends it before it executes the request.
 pub(super) const HEARD: u8 = b'+';
-/// The byte before an [`Errand`]. No [`Question`] begins with it, so a node of an older release says that it does not understand.
+/// The prefix byte of an [`Errand`]. No [`Question`] begins with it, so a node of an older release
+/// replies that it does not understand.
 pub(super) const ERRAND: u8 = 0x7f;
-/// Why writing does not fail.
+/// The `expect` message for serialization, which cannot fail.
 const OURS: &str = "our own questions and answers have a form";
 
-/// A question that a shell asks a node.
+/// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// Carry out a line.
+    /// Execute a command line.
     Run {
         /// The line, as it was typed.
         line: String,
-        /// Whether a person reads the answer, and not a program.
+        /// Whether the response is for a person rather than a program.
         person: bool,
     },
-    /// List what the last word of a line could become.
+    /// List the completions of the last word of a line.
     Complete {
         /// The line, up to the cursor.
         line: String,
     },
 }
 
-/// The lines of an answer, or one line with the error.
+/// The lines of a response, or one line with the error.
 pub type Answer = Result<Vec<String>, String>;
 
-/// What a shell asks a node of its machine in order to reach another one.
+/// A request to a local node to find or reach a remote node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Errand {
-    /// List the linked nodes that this name can mean.
+    /// List the linked nodes that match this name.
     Find(String),
-    /// Pass a written question on to a linked node, and its answer back.
+    /// Forward a serialized request to a linked node, and return its response.
     PassOn(NodeName, Vec<u8>),
 }
 
 impl Errand {
-    /// The bytes of an errand, with the one before them.
+    /// Serializes this request, with its prefix byte.
     pub(super) fn written(&self) -> Vec<u8> {
         postcard::to_extend(self, vec![ERRAND]).expect(OURS)
     }
 }
 
-/// The bytes of a question or an answer.
+/// Serializes a request or a response.
 pub(crate) fn written<T: Serialize>(said: &T) -> Vec<u8> {
     postcard::to_stdvec(said).expect(OURS)
 }
 
-/// The file of a node's socket.
+/// The file name of a node's socket.
 pub(super) fn file_name(name: &NodeName) -> String {
     format!("{name}.sock")
 }
 
-/// Calls `open` with a path to the socket that fits into a socket's address: 107 bytes on Linux, 103 on a Mac. A directory's path may be
-/// longer. Then the path goes through the open directory, or, where the system has no path to that, through a link.
+/// Calls `open` with a path to the socket that fits into a socket address: 107 bytes on Linux, 103
+/// on macOS. If the directory's path is too long, the path goes through `/proc/self/fd`, or through
+/// a temporary symlink on systems that lack it.
 pub(super) fn through<T>(
     dir: &Path,
     name: &NodeName,
@@ -87,7 +90,8 @@ pub(super) fn through<T>(
     open(link.0.join(file))
 }
 
-/// A short path to a directory, for as long as this exists. Nobody else can replace it, since `/tmp` has the sticky bit.
+/// A short symlink to a directory, removed on drop. No other user can replace it, since `/tmp` has
+/// the sticky bit.
 struct Link(PathBuf);
 
 impl Link {
@@ -107,7 +111,7 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // If this fails, a link that nobody uses is left behind.
+        // If this fails, an unused symlink is left behind.
         let _ = fs::remove_file(&self.0);
     }
 }

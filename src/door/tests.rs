@@ -1,4 +1,4 @@
-//! Shells and doors in one process.
+//! Tests of shells and admin sockets in one process.
 
 use std::fmt::Debug;
 use std::fs;
@@ -26,7 +26,7 @@ use crate::net::{Net, NetConfig, SILENCE_MAX};
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::wire::tests::recorded::check;
 
-/// A directory whose path alone is longer than a socket's address.
+/// Creates a registry in a directory whose path alone is too long for a socket address.
 fn registry() -> (tempfile::TempDir, Registry) {
     let dir = tempfile::tempdir().unwrap();
     let deep = dir.path().join("x".repeat(120));
@@ -98,7 +98,7 @@ async fn a_question_is_answered_and_a_closed_door_leaves_no_socket() {
 async fn the_socket_of_a_dead_process_is_replaced() {
     let (_dir, registry) = registry();
     let name = NodeName::new("a@h");
-    // The door is dropped without being closed, as after kill -9.
+    // The socket is dropped without being closed, as after kill -9.
     drop(Door::open(&registry, &name).unwrap());
     let error = attached(&registry, &name).ask(&run("x")).await.unwrap_err();
     assert!(matches!(error, AttachError::Gone(_)), "{error}");
@@ -164,13 +164,13 @@ async fn what_is_no_question_is_refused() {
     }
 }
 
-/// A node with a data folder of its own, as on another machine.
+/// A node with its own data directory, as if on another machine.
 struct Machine {
     dir: tempfile::TempDir,
     name: NodeName,
     net: Net,
     _claim: Claim,
-    /// Serves the door.
+    /// The task that serves the admin socket.
     door: JoinHandle<()>,
 }
 
@@ -203,7 +203,8 @@ impl Machine {
     }
 }
 
-/// Answers with its name and the line, and as many more lines as the line says.
+/// Returns a handler that answers with its name and the line. If the line is a number, the answer
+/// is repeated that many more times.
 fn talker(name: &'static str) -> Commands {
     Arc::new(move |question| {
         Box::pin(async move {
@@ -229,17 +230,17 @@ async fn a_shell_reaches_the_nodes_of_other_machines_through_one_of_its_own() {
         let line = Question::Complete { line: "x".into() };
         assert_eq!(shell.ask(&line).await.unwrap(), Ok(vec!["b: x".to_owned()]));
     }
-    // More than there are places, each with an answer of many records.
+    // More requests than permits, each with a response that spans many records.
     let shell = here.attach("b").await.unwrap();
     let long = run("20000");
     for answer in join_all((0..40).map(|_| shell.ask(&long))).await {
         assert_eq!(answer.unwrap().unwrap(), vec!["b: 20000"; 20_001]);
     }
-    // A long question.
+    // A long request.
     let question = run(&"x".repeat(1 << 20));
     let answer = shell.ask(&question).await.unwrap().unwrap();
     assert_eq!(answer[0].len(), (1 << 20) + 3);
-    // A node that works on an answer says so now and then. Otherwise it would count as lost.
+    // A node sends keepalives while it executes a request. Otherwise it would count as lost.
     let slow = shell.ask(&run("slowly")).await.unwrap();
     assert_eq!(slow, Ok(vec!["b: slowly".to_owned()]));
 }
@@ -255,7 +256,7 @@ async fn a_node_of_this_machine_wins_and_an_unknown_name_is_an_error() {
     here.link(&other).await;
     assert_eq!(here.attach("a").await.unwrap().name(), &here.name);
     assert_eq!(here.attach("a@two").await.unwrap().name(), &b.name);
-    // From the second machine, two nodes elsewhere have the name of a third one.
+    // A node on a fourth machine is linked to two remote nodes with the same short name.
     let beside = Machine::start("d@four", talker("d")).await;
     beside.link(&b).await;
     beside.link(&other).await;
@@ -298,7 +299,7 @@ async fn a_shell_hears_that_the_link_or_the_door_is_gone() {
     );
 }
 
-/// Shells and nodes of neighbouring releases say the same.
+/// Golden test: shells and nodes of adjacent releases use the same bytes.
 #[test]
 fn questions_and_answers_are_written_as_recorded() {
     fn check_said<T: Serialize + DeserializeOwned + PartialEq + Debug>(
@@ -323,7 +324,7 @@ fn questions_and_answers_are_written_as_recorded() {
         ("PassOn", Errand::PassOn(NodeName::new("b@h"), vec![0, 200])),
     ];
     check_said("door_errands", &errands);
-    // An older release takes an errand for a question, and must not find one in it.
+    // An older release parses a proxy request as a `Question`, and that must fail.
     for (_, errand) in errands {
         assert!(postcard::from_bytes::<Question>(&errand.written()).is_err());
     }

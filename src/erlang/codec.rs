@@ -1,14 +1,15 @@
-//! Reads and writes Erlang's external term format.
+//! Encodes and decodes Erlang's external term format (ETF).
 //!
-//! The reader believes no length: it reserves no memory for what a header announces, and each element takes a byte at least. So a term
-//! takes at most some tens of times the room of its bytes. Its depth has a limit, which protects the stack of whoever walks or drops it.
+//! The decoder trusts no length prefix: it preallocates nothing for what a header announces, and
+//! each element consumes at least one byte. So a decoded term needs at most some tens of times the
+//! memory of its encoding. A depth limit protects the stack of code that walks or drops the term.
 
 use super::term::{Kind, Opaque, Term};
 
-/// The most terms within each other.
+/// The maximum nesting depth of a term.
 pub(super) const DEPTH_MAX: usize = 64;
 
-/// The byte before a whole term.
+/// The version byte that precedes a top-level term.
 const VERSION: u8 = 131;
 
 const FLOAT: u8 = 70;
@@ -35,17 +36,19 @@ const ATOM: u8 = 118;
 const SMALL_ATOM: u8 = 119;
 const WIDE_PORT: u8 = 120;
 
-/// The bytes that are left. Each function returns none if they are cut off, or are not what it reads.
+/// A cursor over the remaining bytes. Each method returns `None` if the input is truncated or
+/// malformed.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Reads a whole term, with the byte before it.
+    /// Reads a top-level term, including its version byte.
     pub(super) fn whole(&mut self) -> Option<Term> {
         self.byte().filter(|byte| *byte == VERSION)?;
         self.element()
     }
 
-    /// Reads the beginning of a whole term that is a small tuple. Returns how many [elements](Self::element) follow.
+    /// Reads the header of a top-level small tuple. Returns how many [elements](Self::element)
+    /// follow.
     pub(super) fn whole_tuple(&mut self) -> Option<u8> {
         match self.array()? {
             [VERSION, SMALL_TUPLE, count] => Some(count),
@@ -67,7 +70,7 @@ impl<'a> Reader<'a> {
         self.take(N)?.try_into().ok()
     }
 
-    /// Reads a length of that many bytes, and so many bytes after it.
+    /// Reads a length prefix of `width` bytes, and then that many bytes.
     pub(super) fn sized(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.length(width)?;
         self.take(length)
@@ -92,7 +95,7 @@ impl<'a> Reader<'a> {
         Some(Term::Opaque(Opaque { kind, bytes }))
     }
 
-    /// Reads a term, or passes an opaque one and returns its kind.
+    /// Reads a term, or skips an opaque one and returns its kind.
     fn known(&mut self, depth: usize) -> Option<Result<Term, Kind>> {
         let latin = |bytes: &[u8]| Term::Atom(bytes.iter().copied().map(char::from).collect());
         let code = |byte: &u8| Term::Integer((*byte).into());
@@ -126,7 +129,7 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// Reads a count of that many bytes, and so many terms.
+    /// Reads a count of `width` bytes, and then that many terms.
     fn terms(&mut self, width: usize, depth: usize) -> Option<Vec<Term>> {
         (0..self.length(width)?).map(|_| self.term(depth)).collect()
     }
@@ -144,7 +147,7 @@ impl<'a> Reader<'a> {
         Some(number.map(Term::Integer).ok_or(Kind::Integer))
     }
 
-    /// Passes the rest of an opaque term: some atoms or numbers, and then some bytes.
+    /// Skips the remainder of an opaque term: some atoms or numbers, and then some bytes.
     fn pass(&mut self, tag: u8, depth: usize) -> Option<Kind> {
         let (kind, terms, bytes) = match tag {
             PID => (Kind::Pid, 1, 12),
@@ -161,13 +164,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends a whole term. It must have passed [`Term::check`].
+/// Appends a top-level term, which must have passed [`Term::check`].
 pub(super) fn write_whole(term: &Term, to: &mut Vec<u8>) {
     to.push(VERSION);
     write(term, to);
 }
 
-/// The bytes of a whole term.
+/// Encodes a top-level term.
 pub(super) fn bytes_of(term: &Term) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_whole(term, &mut bytes);
@@ -234,13 +237,13 @@ fn write_integer(number: i128, to: &mut Vec<u8>) {
     }
 }
 
-/// The term of an integer that may be too large for [`Term::Integer`].
+/// Builds the term for an integer that may be too large for [`Term::Integer`].
 pub(super) fn unsigned(number: u128) -> Term {
     let bytes = [&[SMALL_BIG, 16, 0][..], &number.to_le_bytes()].concat();
     Reader(&bytes).element().expect("it is an integer")
 }
 
-/// The value of an opaque integer, if a `u128` has it.
+/// Returns the value of an opaque integer, if it fits into a `u128`.
 pub(super) fn as_unsigned(term: &Term) -> Option<u128> {
     let mut reader = inside(term, Kind::Integer)?;
     reader.array().filter(|head| *head == [16, 0])?;
@@ -250,7 +253,7 @@ pub(super) fn as_unsigned(term: &Term) -> Option<u128> {
 /// The numbers of a pid: id, serial, and the creation of its node.
 pub(super) type PidNumbers = [u32; 3];
 
-/// A pid of that node.
+/// Builds a pid of that node.
 pub(super) fn pid(node: &str, numbers: PidNumbers) -> Term {
     let mut bytes = vec![PID];
     write(&Term::atom(node), &mut bytes);
@@ -259,7 +262,7 @@ pub(super) fn pid(node: &str, numbers: PidNumbers) -> Term {
     Term::Opaque(Opaque { kind, bytes })
 }
 
-/// None if the term is no pid.
+/// Returns the numbers of a pid. None if the term is not a pid.
 pub(super) fn numbers_of(pid: &Term) -> Option<PidNumbers> {
     let mut reader = inside(pid, Kind::Pid)?;
     reader.element()?;
@@ -267,7 +270,7 @@ pub(super) fn numbers_of(pid: &Term) -> Option<PidNumbers> {
     Some([number()?, number()?, number()?])
 }
 
-/// The first element and the tail of `[Head | Tail]`. None if the term is no improper list of one element.
+/// Splits `[Head | Tail]`. None if the term is not an improper list with one element.
 pub(super) fn head_and_tail(list: &Term) -> Option<(Term, Term)> {
     let mut reader = inside(list, Kind::ImproperList)?;
     reader.length(4).filter(|count| *count == 1)?;

@@ -1,4 +1,5 @@
-//! Moves the frames between one Erlang node and its [`Session`].
+//! The I/O loop between one Erlang node and its [`Session`], with backpressure and graceful
+//! shutdown.
 
 use std::io;
 use std::pin::pin;
@@ -11,14 +12,16 @@ use tokio::time::{sleep, timeout};
 use super::session::{FRAME_MAX, Session};
 use super::signal;
 
-/// How long a peer may read nothing while we have something to write. Erlang gives a silent node as long.
+/// The write timeout for a peer that does not read. Erlang allows a silent node the same time.
 const STALL_MAX: Duration = Duration::from_secs(60);
-/// How long we wait for the peer to hang up after we have.
+/// The linger timeout: how long we wait for the peer to close its side after we have closed ours.
 const LINGER_MAX: Duration = Duration::from_secs(1);
-/// How often we tick while we do not read, and so do not see the ticks of the peer.
+/// The keepalive interval while backpressure stops us from reading, so that we cannot see and
+/// answer the peer's ticks.
 const TICK_EVERY: Duration = Duration::from_millis(250);
 
-/// Serves a peer until it hangs up: then the session may still have jobs. Or until the door is `closing`, and all jobs have ended.
+/// Serves a peer until it disconnects, in which case the session may still have jobs, or until
+/// `closing` has completed and all jobs have ended.
 ///
 /// # Errors
 /// `InvalidData` after a frame that no Erlang node sends, `TimedOut` if the peer does not read.
@@ -52,7 +55,8 @@ pub(super) async fn serve(
     while session.finish_one().await.is_some() {
         write(&mut to, session).await?;
     }
-    // A socket that closes with unread bytes resets its connection, and the peer may lose our last answers.
+    // Closing a socket with unread bytes resets the connection, and the peer may lose our last
+    // replies.
     if to.shutdown().await.is_ok() {
         let _has_hung_up = timeout(LINGER_MAX, frames.count()).await;
     }
@@ -70,7 +74,8 @@ async fn frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Writes what the session has for the peer. It is no error if the peer is gone: we still read the casts that it has sent before.
+/// Flushes the session's outgoing frames. A disconnected peer is not an error: we still read the
+/// casts that it sent earlier.
 async fn write(to: &mut (impl AsyncWrite + Unpin), session: &mut Session) -> io::Result<()> {
     let bytes = session.outgoing.take();
     let _is_gone = timeout(STALL_MAX, to.write_all(&bytes)).await?;

@@ -1,4 +1,5 @@
-//! The cookie that Erlang nodes must know. We read its file for each of them: the first `erl` of a user makes it, perhaps after our start.
+//! The cookie that authenticates Erlang nodes. Its file is read for each connection, because a
+//! user's first `erl` creates it, perhaps after this node has started.
 
 use std::env;
 use std::fs::{self, File};
@@ -10,14 +11,14 @@ use crate::net::rights::is_mounted_secret;
 use crate::node::Node;
 
 const FILE: &str = ".erlang.cookie";
-/// A cookie is an atom.
+/// The maximum length of a cookie, which is an atom.
 const CHARS_MAX: usize = 255;
 
-/// Where the cookie is.
+/// The location of the cookie.
 #[derive(Clone, Debug)]
 pub(super) enum CookieFile {
     Named(PathBuf),
-    /// Where Erlang looks by itself.
+    /// Erlang's default locations.
     Usual,
 }
 
@@ -25,10 +26,11 @@ pub(super) enum CookieFile {
 pub(super) struct Cookie(pub(super) Vec<u8>);
 
 impl CookieFile {
-    /// Reads the cookie, which must not be that of the node's cluster. None if Erlang has not made its usual file yet.
+    /// Reads the cookie, which must differ from the cluster's cookie. None if Erlang has not
+    /// created its default file yet.
     ///
     /// # Errors
-    /// The text names the fault of the file, and its remedy.
+    /// The message says what is wrong with the file, and how to fix it.
     pub(super) fn read(&self, node: &Node) -> Result<Option<Cookie>, String> {
         let path = match self {
             Self::Named(path) => path.clone(),
@@ -38,7 +40,8 @@ impl CookieFile {
             },
         };
         let cookie = read(&path).and_then(|cookie| match node.has_secret(cookie.0.trim_ascii()) {
-            // A shell sends its proof to whoever poses as a node, and MD5 is quick to try.
+            // An Erlang shell sends its proof to anyone who poses as a node, and MD5 is cheap to
+            // brute-force.
             true => Err("it has the cookie of the statekeeper cluster, which Erlang's handshake would expose to guesses; give Erlang one of its own".to_owned()),
             false => Ok(Some(cookie)),
         });
@@ -58,7 +61,7 @@ fn read(path: &Path) -> Result<Cookie, String> {
     let unreadable = |error: io::Error| {
         format!("cannot be read: {error}; name the file that your Erlang nodes have")
     };
-    // We look before we open: a pipe would keep us waiting for a writer.
+    // Check the file type before opening: opening a pipe would block until it has a writer.
     let meta = fs::metadata(path).map_err(unreadable)?;
     if !meta.is_file() {
         return Err("is not a file; name one".to_owned());
@@ -77,7 +80,7 @@ fn read(path: &Path) -> Result<Cookie, String> {
         .ok_or_else(wrong)
 }
 
-/// The secret as Erlang reads it: spaces in its line belong to it.
+/// Parses the secret as Erlang does: spaces on its line belong to it.
 fn secret_in(file: &[u8]) -> Option<&[u8]> {
     let length = file
         .iter()

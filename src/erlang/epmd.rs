@@ -1,6 +1,8 @@
-//! Tells epmd, the name server of Erlang, where the door listens. A name is registered for as long as its connection lasts.
+//! Registers the Erlang listener's port with epmd, Erlang's name server. A name stays registered as
+//! long as its connection is open.
 //!
-//! We do not start epmd: the first `erl` of a machine does. So we look for it again and again while we are not registered.
+//! We do not start epmd: the first `erl` on a machine does. So we poll for epmd while we are not
+//! registered.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -16,14 +18,16 @@ use crate::protocol::types::NodeName;
 
 /// Where epmd listens, unless `ERL_EPMD_PORT` says otherwise.
 const PORT: u16 = 4369;
-/// How often we look for epmd. An `erl` that has started it needs longer than this until it connects.
+/// The polling interval for epmd. An `erl` that has started epmd takes longer than this to connect
+/// to us.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long we wait after something has answered, and has not registered the name. epmd writes a line into its log each time.
+/// The backoff after something answered on the port but did not register the name. epmd logs a line
+/// for each attempt.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// How long epmd may take to answer.
+/// The timeout for epmd to accept and to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// The port of epmd, as the environment has it.
+/// Returns the port of epmd from the environment, or the default.
 pub(super) fn usual_port() -> Result<u16, String> {
     let Some(text) = std::env::var_os("ERL_EPMD_PORT").filter(|text| !text.is_empty()) else {
         return Ok(PORT);
@@ -34,7 +38,7 @@ pub(super) fn usual_port() -> Result<u16, String> {
     })
 }
 
-/// The name of one door at epmd.
+/// The registration of one listener with epmd.
 pub(super) struct Registration {
     node: NodeName,
     epmd_port: u16,
@@ -49,7 +53,7 @@ enum State {
 }
 
 impl Registration {
-    /// Makes the first try.
+    /// Makes the first attempt to register.
     pub(super) async fn begin(node: NodeName, epmd_port: u16, door_port: u16) -> Self {
         let mut this = Self {
             node,
@@ -61,11 +65,11 @@ impl Registration {
         this
     }
 
-    /// Keeps the name registered. It never returns.
+    /// Keeps the name registered, and reconnects when epmd restarts. Never returns.
     pub(super) async fn keep(mut self) {
         loop {
             if let State::Registered(stream) = &mut self.state {
-                // epmd sends nothing more, so this waits for its end.
+                // epmd sends nothing more, so this waits for the connection to close.
                 let _ = stream.read_u8().await;
                 debug!(node = %self.node, "epmd has ended");
                 self.state = State::NoEpmd;
@@ -109,14 +113,14 @@ impl Registration {
 
     /// Returns whether epmd has registered the name.
     async fn register(&self, stream: &mut TcpStream) -> io::Result<bool> {
-        // A hidden node on TCP that speaks version 6, no more and no less.
+        // A hidden node on TCP that speaks exactly version 6.
         const KIND: [u8; 6] = [b'H', 0, 0, 6, 0, 6];
         let (port, name) = (
             self.door_port.to_be_bytes(),
             sized(self.node.short().as_bytes()),
         );
         send(stream, &[b"x", &port, &KIND, &name, &sized(&[])]).await?;
-        // The answer ends with a creation, of two or four bytes. We have our own.
+        // The response ends with a creation of two or four bytes. We ignore it and use our own.
         let (width, is_registered) = match stream.read_u16().await?.to_be_bytes() {
             [b'v', result] => (4, result == 0),
             [b'y', result] => (2, result == 0),

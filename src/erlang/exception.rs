@@ -1,4 +1,4 @@
-//! How a call from Erlang ends if it has no answer.
+//! Maps a failed call from Erlang to the caller's exit reason.
 
 use std::fmt::{self, Display};
 
@@ -6,15 +6,17 @@ use super::term::Term;
 use crate::error::{CallError, Outcome};
 use crate::foreign::{self, Unanswered};
 
-/// The most characters of a text, which may repeat what the caller has sent.
+/// The maximum length of an error text, in characters. The text may echo the caller's input.
 const TEXT_MAX: usize = 2_000;
 
-/// Why a call from Erlang has no answer. The caller exits, as if it had called a process that crashed.
+/// The reason why a call from Erlang failed. The caller exits, as if it had called a process that
+/// crashed.
 ///
-/// The operator `?` makes one of a [`CallError`]. The guide has [the reasons](crate::guide::erlang#errors) that the caller sees.
+/// The `?` operator converts a [`CallError`] into an exception. The guide lists [the
+/// reasons](crate::guide::erlang#errors) that the caller sees.
 ///
-/// That reason speaks of the one call that has failed. If your function has changed something before it, `not_done` would mislead: return
-/// [`unknown`](Self::unknown) then.
+/// The reason describes only the call that failed. If your function has already changed something
+/// else, `not_done` would mislead: return [`unknown`](Self::unknown) instead.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Exception(pub(super) Cause);
 
@@ -26,12 +28,12 @@ pub(super) enum Cause {
 }
 
 impl Exception {
-    /// As `exit(Reason)`.
+    /// Makes the caller exit with this reason, like `exit(Reason)`.
     pub fn exit(reason: Term) -> Self {
         Self(Cause::Exit(reason))
     }
 
-    /// Something may have been done, or not: `timeout`.
+    /// The outcome is unknown, so the call may or may not have taken effect: `timeout`.
     pub fn unknown() -> Self {
         Self(Cause::Unknown)
     }
@@ -41,7 +43,7 @@ impl Exception {
         Self(Cause::Undefined)
     }
 
-    /// The caller has sent something wrong, and nothing was done: `{not_done, bad_call, Text}`.
+    /// The request was invalid, and nothing was done: `{not_done, bad_call, Text}`.
     pub fn bad_call(text: impl Display) -> Self {
         Self::told(Outcome::NotDone, "bad_call", text)
     }
@@ -58,12 +60,12 @@ impl Exception {
         }
     }
 
-    /// The call was carried out, and its answer cannot be sent.
+    /// The call was executed, but its reply cannot be sent.
     pub(super) fn answer_lost(reason: impl Display) -> Self {
         CallError::Answer(reason.to_string()).into()
     }
 
-    /// `{Outcome, Code, Text}`
+    /// Builds the exit reason `{Outcome, Code, Text}`.
     pub(super) fn told(outcome: Outcome, code: &str, text: impl Display) -> Self {
         let text: String = text.to_string().chars().take(TEXT_MAX).collect();
         let outcome = Term::atom(foreign::word(outcome));
@@ -71,13 +73,13 @@ impl Exception {
         Self::exit(Term::tuple(reason))
     }
 
-    /// Whether the call was carried out all the same.
+    /// Whether the call was executed despite this exception.
     pub(super) fn is_done(&self) -> bool {
         let is_done = |word: &Term| word.is_atom(foreign::word(Outcome::Done));
         matches!(&self.0, Cause::Exit(Term::Tuple(reason)) if reason.first().is_some_and(is_done))
     }
 
-    /// The reason with which a process would end.
+    /// Converts the exception into a process's exit reason.
     pub(super) fn into_reason(self) -> Term {
         match self.0 {
             Cause::Exit(reason) => reason,
@@ -96,7 +98,7 @@ impl From<CallError> for Exception {
     }
 }
 
-/// The reason, as a shell shows it.
+/// Formats the reason as an Erlang shell shows it.
 impl Display for Exception {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.clone().into_reason().fmt(f)

@@ -1,4 +1,4 @@
-//! Lets an Erlang node in: the acceptor's side of version 6 of the handshake.
+//! Authenticates an Erlang node: the acceptor's side of version 6 of the distribution handshake.
 //!
 //! ```text
 //!   peer ── name, flags ──▶
@@ -6,7 +6,8 @@
 //!        ── its proof and challenge ──▶
 //!        ◀── our proof
 //! ```
-//! A proof is the MD5 of cookie and challenge. The peer proves first, so a stranger gets nothing to guess from.
+//! A proof is the MD5 digest of the cookie and the challenge. The peer proves first, so an
+//! unauthenticated client gets nothing to brute-force offline.
 
 use std::io;
 
@@ -17,26 +18,28 @@ use tokio::net::TcpStream;
 use super::codec::Reader;
 use super::cookie::Cookie;
 
-/// The features of the protocol that a node supports, as bits.
+/// The capability flags of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Flags(pub(super) u64);
 
 impl Flags {
-    /// OTP 25 to 29 demand these features: today's forms of all terms, and of unlinking.
+    /// The features that OTP 25 to 29 require: the current encodings of all terms, and the current
+    /// unlink protocol.
     const MANDATORY: u64 = 0x107_0f94 | 0x200_0000 | 0x400_0000 | 0x4 << 32;
     /// Monitors, by pid and by name.
     const MONITORS: u64 = 0x08 | 0x20;
     /// A message to a pid names its sender.
     const SENDER: u64 = 0x8_0000;
     const SPAWN: u64 = 0x1 << 32;
-    /// The peer has no name, and wants one from us.
+    /// The peer has no name, and asks us to assign one.
     const NAME_ME: u64 = 0x2 << 32;
     /// Messages to aliases, in the form of OTP 24.
     pub(super) const ALIAS: u64 = 0x8 << 32;
-    /// The same in the form of OTP 28, which is to replace it.
+    /// Messages to aliases, in the form of OTP 28, which is to replace the older one.
     pub(super) const ALTERNATE_ACTION: u64 = 0x20 << 32;
 
-    /// We are not *published*: `global` would wait for our answers. Without an atom cache and fragments, each message comes whole.
+    /// Our flags. We are a hidden node, not *published*, or `global` would wait for our replies.
+    /// Without the atom cache and fragmentation, each message arrives in one frame.
     const OURS: u64 = Self::MANDATORY
         | Self::MONITORS
         | Self::SENDER
@@ -49,16 +52,16 @@ impl Flags {
     }
 }
 
-/// The most bytes of a node's name.
+/// The maximum length of a node's name, in bytes.
 const NAME_MAX: usize = 255;
-/// The most bytes of a packet. A later release may add to it.
+/// The maximum size of a handshake packet, with room for fields that later OTP releases may add.
 const PACKET_MAX: usize = 1_024;
 
-/// Who we are to Erlang.
+/// This node's identity in the Erlang distribution.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) name: String,
-    /// Tells this life of the node from earlier ones.
+    /// Distinguishes this incarnation of the node from earlier ones.
     pub(super) creation: u32,
 }
 
@@ -72,10 +75,10 @@ pub(super) struct Candidate {
     its_challenge: u32,
 }
 
-/// Greets a peer, and challenges it.
+/// Reads a peer's hello, sends our challenge, and reads the response.
 ///
 /// # Errors
-/// `InvalidData` if it is no Erlang node of OTP 23 or later.
+/// `InvalidData` if the peer is not an Erlang node of OTP 23 or later.
 pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Result<Candidate> {
     let hello = receive(stream).await?;
     let (flags, mut name) = read_hello(&hello).ok_or(io::ErrorKind::InvalidData)?;
@@ -88,7 +91,7 @@ pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Resu
     }
     let our_challenge = rand::random::<u32>();
     let numbers = [our_challenge, us.creation].map(u32::to_be_bytes).concat();
-    // A peer takes its new name only if we repeat its wish.
+    // The peer accepts its assigned name only if we echo its `NAME_ME` flag.
     let ours = (Flags::OURS | flags.0 & Flags::NAME_ME).to_be_bytes();
     let our_name = sized(us.name.as_bytes());
     send(stream, &[b"N", &ours, &numbers, &our_name]).await?;
@@ -110,23 +113,24 @@ impl Candidate {
         self.its_proof.ct_eq(&right).into()
     }
 
-    /// Ends the handshake with our proof. Only for a peer that [knows](Self::knows) the cookie.
+    /// Completes the handshake with our proof. Call this only for a peer that [knows](Self::knows)
+    /// the cookie.
     pub(super) async fn welcome(&self, stream: &mut TcpStream, cookie: &Cookie) -> io::Result<()> {
         send(stream, &[b"a", &proof(cookie, self.its_challenge)]).await
     }
 }
 
-/// A new creation. The lowest ones have a meaning of their own in Erlang.
+/// Returns a random creation. Erlang reserves the lowest values.
 pub(super) fn creation() -> u32 {
     rand::random_range(4..=u32::MAX)
 }
 
-/// Sends a packet of the handshake, or one for epmd.
+/// Sends a length-prefixed packet, for the handshake or for epmd.
 pub(super) async fn send(stream: &mut TcpStream, parts: &[&[u8]]) -> io::Result<()> {
     stream.write_all(&sized(&parts.concat())).await
 }
 
-/// The bytes, after their length in two bytes.
+/// Prefixes the bytes with their length in two bytes.
 pub(super) fn sized(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
 }
@@ -140,7 +144,7 @@ async fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     stream.read_exact(&mut packet).await.map(|_| packet)
 }
 
-/// The flags and the name. A peer that wants a name sends only its host.
+/// Parses the peer's flags and name. A peer that asks for a name sends only its host.
 fn read_hello(packet: &[u8]) -> Option<(Flags, String)> {
     let mut reader = Reader(packet.strip_prefix(b"N")?);
     let flags = Flags(u64::from_be_bytes(reader.array()?));

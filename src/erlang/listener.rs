@@ -1,4 +1,5 @@
-//! Decides who gets in: a node of this machine that proves the cookie in time, while there is room.
+//! The accept loop of the Erlang listener. It admits a node that is on this machine and proves the
+//! cookie in time, up to a connection limit.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,33 +22,34 @@ use crate::log::{debug, one_line, warn};
 use crate::net::unproven::{Place, Unproven};
 use crate::node::Node;
 
-/// The most Erlang nodes at a time. A further one is refused.
+/// The connection limit for Erlang nodes. Further nodes are refused.
 const PEERS_MAX: usize = 64;
-/// The most connections that have not proven the cookie yet.
+/// The limit on unauthenticated connections.
 const UNPROVEN_MAX: usize = 128;
-/// How long a handshake may take in all, as in Erlang.
+/// The timeout for the whole handshake, as in Erlang.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(7);
-/// The pause after the system failed to accept a connection, for example because too many files are open.
+/// The backoff after a failed `accept`, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Completes when the door closes.
+/// Completes when the listener closes.
 pub(super) type Closed = Shared<BoxFuture<'static, ()>>;
 
-/// The state that all connections of a door share.
+/// The state that all connections of a listener share.
 pub(super) struct Listener {
     names: Arc<Names>,
     cookie: CookieFile,
-    /// Each admitted peer has a seat until its jobs have ended.
+    /// Each admitted peer holds a permit until its jobs have ended.
     seats: Semaphore,
     is_closing: watch::Sender<bool>,
-    /// Any process of the machine can cause lines in the log. Those about strangers must not hide those about Erlang nodes.
+    /// Log rate limits, since any local process can trigger log lines. They are separate so that
+    /// lines about foreign clients cannot crowd out lines about Erlang nodes.
     strangers: Throttle,
     peers: Throttle,
 }
 
 /// Why a connection was not admitted.
 enum Refusal {
-    /// It has broken, or the door closes.
+    /// The connection broke, or the listener is closing.
     Silent,
     Stranger,
     Peer(String),
@@ -62,10 +64,11 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// Listens where Erlang will look: at the address of that host. On Debian, the machine's own name is 127.0.1.1, not 127.0.0.1.
+/// Binds to the address that Erlang will resolve for that host. On Debian, the machine's own name
+/// is 127.0.1.1, not 127.0.0.1.
 pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
     let mut found = lookup_host((host, 0)).await.into_iter().flatten();
-    // Erlang, too, takes loopback for a name of its own that nobody knows.
+    // Erlang also falls back to loopback if its own host name does not resolve.
     let addr = found
         .find(SocketAddr::is_ipv4)
         .unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
@@ -75,14 +78,15 @@ pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
     })
 }
 
-/// Reads the cookie, on a thread that may wait for a disk.
+/// Reads the cookie on a blocking thread, since the disk may be slow.
 pub(super) async fn read_cookie(file: &CookieFile, node: &Node) -> Result<Option<Cookie>, String> {
     let (file, node) = (file.clone(), node.clone());
     let read = spawn_blocking(move || file.read(&node)).await;
     read.map_err(|error| error.to_string())?
 }
 
-/// A process that connects to an address of its own machine has that address itself, or one of loopback.
+/// Whether the peer is on this machine. A local process connects from a loopback address, or from
+/// the address that it connects to.
 fn is_local(peer: SocketAddr, own: SocketAddr) -> bool {
     peer.ip().is_loopback() || peer.ip() == own.ip()
 }
@@ -99,7 +103,7 @@ impl Listener {
         }
     }
 
-    /// Accepts connections. It never returns, and its connections end at once when the door is `closed`.
+    /// Accepts connections, and never returns. The connections end at once when `closed` completes.
     pub(super) async fn accept(self: Arc<Self>, socket: TcpListener, closed: Closed) {
         let unproven = Unproven::new(UNPROVEN_MAX);
         loop {
@@ -131,7 +135,7 @@ impl Listener {
         }
     }
 
-    /// Reads and admits no more, and waits until all jobs have ended.
+    /// Graceful shutdown: stops reading and admitting, and waits until all jobs have ended.
     pub(super) async fn drain(&self) {
         self.is_closing.send_replace(true);
         let _all = self.seats.acquire_many(PEERS_MAX as u32).await;
@@ -164,7 +168,7 @@ impl Listener {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => hung_up("it reads nothing"),
             Err(_) => hung_up("it has sent what no such node sends"),
         }
-        // A cast counts, although its sender has gone.
+        // Casts are still executed after their sender has disconnected.
         while session.finish_one().await.is_some() {
             session.outgoing.take();
         }

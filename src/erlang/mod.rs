@@ -1,5 +1,6 @@
-//! A node's door for Erlang and Elixir: to an unchanged `erl` or `iex` of this machine, the node is an Erlang node. It needs the feature
-//! `erlang`.
+//! The Erlang listener: to an unmodified `erl` or `iex` on this machine, the node looks like an
+//! Erlang node. It speaks the Erlang distribution protocol for Erlang and Elixir, and needs the
+//! feature `erlang`.
 //!
 //! ```no_run
 //! use statekeeper::erlang::Erlang;
@@ -17,10 +18,13 @@
 //! ```
 //! The guide has [the calls, the errors and the limits](crate::guide::erlang).
 
-//   epmd ◀── where we listen
-//   listener ─ handshake, cookie       who gets in
-//      └─ connection ─ session ─┬─ signal ─ codec     frames and their terms
-//                               └─ names ─ values ─ writer   server types and modules; terms and the values of Rust
+// ```text
+//   epmd ◀── our port
+//   listener ─ handshake, cookie                     authentication
+//      └─ connection ─ session ─┬─ signal ─ codec    frames and their Erlang terms
+//                               └─ names ─ values ─ writer
+//                                                    routing; Erlang terms to and from Rust values
+// ```
 
 mod codec;
 mod connection;
@@ -61,7 +65,7 @@ use crate::node::Node;
 pub use exception::Exception;
 pub use term::{Opaque, Term};
 
-/// Says what Erlang can call, and who may.
+/// The builder of an Erlang listener. It sets what Erlang can call, and who may connect.
 #[must_use = "`open` opens the door"]
 pub struct Erlang {
     node: Node,
@@ -70,8 +74,8 @@ pub struct Erlang {
     epmd_port: Option<u16>,
 }
 
-/// An open door. It closes when you drop this, or when its node stops: then Erlang sees `nodedown`. It keeps the node running, as any
-/// handle does.
+/// A running Erlang listener. It closes when you drop it or when its node stops, and Erlang then
+/// sees `nodedown`. Like any handle, it keeps the node running.
 #[must_use = "the door closes when this is dropped"]
 pub struct Door {
     addr: SocketAddr,
@@ -79,13 +83,14 @@ pub struct Door {
     _closes: oneshot::Sender<()>,
 }
 
-/// Why a door has not opened. The node goes on without it.
+/// The reason why an Erlang listener did not open. The node keeps running without it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct OpenError(String);
 
 impl Erlang {
-    /// A door to that node. In Erlang, it has the [name](Node::name) of the node.
+    /// Starts to build a listener for that node. Erlang sees it under the node's
+    /// [name](Node::name).
     pub fn new(node: &Node) -> Self {
         Self {
             node: node.clone(),
@@ -95,16 +100,19 @@ impl Erlang {
         }
     }
 
-    /// Lets Erlang call the servers of that type, whichever nodes host it: the [name](GenServer::NAME) of the type takes `{Key, Call}`, and
-    /// `{Key, Call, Id}`. Erlang can make each of its calls, also those that you meant for timers and other servers.
+    /// Lets Erlang call the actors of that type, on whichever node they run. The type's
+    /// [name](GenServer::NAME) is registered as a process that accepts `{Key, Call}` and
+    /// `{Key, Call, Id}`. Erlang can make every call of the type, including those that you meant
+    /// for timers and other actors.
     pub fn expose<G: GenServer>(self) -> Self {
         self.expose_with(call::<G>)
     }
 
-    /// Like [`expose`](Self::expose), but `answer` says what a call means, and what its answer looks like. It gets the server of the key, and
-    /// the call. It can leave calls to [`call`].
+    /// Like [`expose`](Self::expose), but `answer` interprets each call and builds its reply. It
+    /// receives the handle of the key's actor, and the call. It can delegate to [`call`].
     ///
-    /// That handle has the caller's id, if there is one. So make one call with it: a second one would only get the answer of the first.
+    /// The handle carries the caller's idempotency id, if there is one. So make only one call with
+    /// it: a second call would be deduplicated, and get the reply of the first.
     ///
     /// ```no_run
     /// # use serde::{Deserialize, Serialize};
@@ -118,7 +126,8 @@ impl Erlang {
     /// #     type State = i64;
     /// #     type Call = Call;
     /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-    /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64) -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+    /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64)
+    /// #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
     /// # }
     /// async fn answer(player: Server<Player>, call: Term) -> Result<Term, Exception> {
     ///     if call.is_atom("score") {
@@ -155,13 +164,18 @@ impl Erlang {
         self
     }
 
-    /// Gives Erlang a module for `rpc:call`. `answer` gets the name of a function and its arguments. The module is also a process of that
-    /// name, which takes `{Function, Argument, …}` from `gen_server:call`.
+    /// Exposes a module for `rpc:call`. `answer` receives the function's name and arguments. The
+    /// module is also registered as a process of that name, which accepts `{Function, Argument, …}`
+    /// from `gen_server:call`.
     ///
     /// ```no_run
     /// # use statekeeper::erlang::{Erlang, Exception, Term};
     /// # use statekeeper::{BoxError, Node};
-    /// async fn stats(node: Node, function: String, arguments: Vec<Term>) -> Result<Term, Exception> {
+    /// async fn stats(
+    ///     node: Node,
+    ///     function: String,
+    ///     arguments: Vec<Term>,
+    /// ) -> Result<Term, Exception> {
     ///     match (function.as_str(), &arguments[..]) {
     ///         ("servers", []) => Term::of(&node.server_count()),
     ///         _ => Err(Exception::undefined()),
@@ -187,7 +201,8 @@ impl Erlang {
         self
     }
 
-    /// Names the file with the cookie that Erlang nodes must have. The default is Erlang's own, `~/.erlang.cookie`.
+    /// Sets the file with the cookie that Erlang nodes must have. The default is Erlang's own,
+    /// `~/.erlang.cookie`.
     pub fn cookie_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.cookie = CookieFile::Named(path.into());
         self
@@ -199,11 +214,12 @@ impl Erlang {
         self
     }
 
-    /// Listens, and tells epmd. If there is no epmd yet, or it has the name already, the door goes on trying.
+    /// Starts to listen, and registers with epmd. If epmd is not running yet, or the name is taken
+    /// there, registration is retried in the background.
     ///
     /// # Errors
-    /// The cookie file cannot be used, or has the cookie of the cluster. The host in the node's name is not this machine. Two names are
-    /// the same.
+    /// The cookie file is unusable, or contains the cluster's cookie. The host in the node's name
+    /// is not this machine. Two exposed names are equal.
     pub async fn open(self) -> Result<Door, OpenError> {
         self.try_to_open().await.map_err(OpenError)
     }
@@ -273,13 +289,14 @@ impl fmt::Debug for Erlang {
 }
 
 impl Door {
-    /// Where it listens. Erlang learns the port from epmd.
+    /// The listening address. Erlang learns the port from epmd.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Reads no more from Erlang, carries out the calls and casts that it has read, and closes. Do this before the node leaves. Give it a
-    /// timeout: if you drop the future, the door closes at once, and the log tells how many it has given up.
+    /// Shuts down gracefully: stops reading from Erlang, finishes the calls and casts already read,
+    /// and closes. Call this before the node leaves, and wrap it in a timeout. If you drop the
+    /// future, the listener closes at once and logs how many requests it abandoned.
     pub async fn close(self) {
         self.listener.drain().await;
     }
@@ -293,10 +310,11 @@ impl fmt::Debug for Door {
     }
 }
 
-/// Calls a server [by the usual rules](crate::guide::erlang#calls-and-answers), as [`Erlang::expose`] does.
+/// Calls an actor [by the usual rules](crate::guide::erlang#calls-and-answers), as
+/// [`Erlang::expose`] does.
 ///
 /// # Errors
-/// The term is no call of that server, or the call has no answer.
+/// The term is not a valid call of that actor type, or the call fails.
 pub async fn call<G: GenServer>(server: Server<G>, call: Term) -> Result<Term, Exception> {
     let answer = foreign::call(&server, values::value_of(call)?).await;
     answer.map(values::answer_of).map_err(Exception::of)

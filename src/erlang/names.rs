@@ -1,7 +1,8 @@
-//! Routes a request from Erlang to its server type or module. Each server type and each module is a registered process, which lives as long as the door.
+//! Routes a request from Erlang to its actor type or module. Each actor type and each module
+//! appears as a registered process that lives as long as the listener.
 //!
 //! ```text
-//!   gen_server:call({TYPE, Node}, {Key, Call})             a server; {Key, Call, Id} with an id
+//!   gen_server:call({TYPE, Node}, {Key, Call})             an actor; {Key, Call, Id} with an id
 //!   gen_server:call({MODULE, Node}, {Function, A, B})      a function
 //!   rpc:call(Node, MODULE, Function, [A, B])               the same function
 //! ```
@@ -19,33 +20,33 @@ use crate::call::CallId;
 use crate::error::Outcome;
 use crate::node::Node;
 
-/// How a request ends.
+/// The result of a request.
 pub(super) type Answer = Result<Term, Exception>;
-/// A request that begins when it is polled.
+/// A request that starts when it is first polled.
 pub(super) type Work = BoxFuture<'static, Answer>;
 
-/// The names that each Erlang node has. The first one is a process, and answers `net_adm:ping`.
+/// The names that every Erlang node has. The first is a process that answers `net_adm:ping`.
 pub(super) const BUILT_IN: [&str; 3] = ["net_kernel", "erlang", "erpc"];
 
-/// The serial of the pids of names. Other processes have greater ones.
+/// The serial in the pids of registered names. Spawned processes have greater serials.
 const OF_NAMES: u32 = 0;
 
-/// Answers for a server type. It gets the key, the id and the call.
+/// The handler of an actor type. It receives the key, the id and the call.
 type OfType = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
-/// Answers for a module. It gets the function and its arguments.
+/// The handler of a module. It receives the function's name and arguments.
 type OfModule = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
-/// The server type or the module behind a registered name.
+/// The actor type or the module behind a registered name.
 pub(super) enum Named {
     Type(Arc<OfType>),
     Module(Arc<OfModule>),
 }
 
-/// The number of a name, which is also the id of its pid.
+/// The index of a registered name, which is also the id in its pid.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct NameId(usize);
 
-/// All names of one door.
+/// The registered names of one listener.
 pub(super) struct Names {
     pub(super) node: Node,
     pub(super) us: Identity,
@@ -62,7 +63,7 @@ impl Names {
         Self { node, us, list }
     }
 
-    /// The name that an atom or a pid means.
+    /// Resolves an atom or a pid to a registered name.
     pub(super) fn find(&self, process: &Term) -> Option<NameId> {
         let at = match codec::numbers_of(process) {
             Some([id, OF_NAMES, creation]) if creation == self.us.creation => id as usize,
@@ -75,7 +76,8 @@ impl Names {
         codec::pid(&self.us.name, [at as u32, OF_NAMES, self.us.creation])
     }
 
-    /// Prepares what a process has sent to a name. Also returns the key, if the request is for a server.
+    /// Prepares a request that a process has sent to a name. Also returns the key, if the request
+    /// is for an actor.
     pub(super) fn request(&self, NameId(at): NameId, request: Term) -> (Option<String>, Work) {
         let (name, named) = &self.list[at];
         let Named::Type(server) = named else {
@@ -133,7 +135,7 @@ impl Names {
         work.map(|answer| answer.map_err(failed)).boxed()
     }
 
-    /// The functions of the module `erlang` by which a peer finds our processes.
+    /// Implements the functions of the module `erlang` that a peer uses to find our processes.
     fn built_in(&self, function: &str, arguments: &[Term]) -> Answer {
         match (function, arguments) {
             ("node", []) => Ok(Term::atom(&self.us.name)),
@@ -148,16 +150,16 @@ impl Names {
     }
 }
 
-/// How a function ends without a value.
+/// The ways in which a function can fail.
 #[derive(Debug)]
 pub(super) enum Failed {
     With(Exception),
-    /// There is no such function. This is the stack of the error.
+    /// There is no such function. The term is the error's stack trace.
     Undefined(Term),
 }
 
 impl Failed {
-    /// Turns the failure into the exit of the process that has run the function.
+    /// Converts the failure into the exit of the process that ran the function.
     pub(super) fn into_exit(self) -> Exception {
         match self {
             Self::With(exception) => exception,
@@ -166,7 +168,7 @@ impl Failed {
     }
 }
 
-/// Takes `{Key, Call}` or `{Key, Call, Id}` apart.
+/// Parses `{Key, Call}` or `{Key, Call, Id}`.
 fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), Exception> {
     match request {
         Term::Tuple(mut parts) if matches!(parts.len(), 2 | 3) => {
@@ -180,7 +182,8 @@ fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), 
     }
 }
 
-/// Runs code of the application. If it panics, or makes a term that Erlang does not have, only its own caller hears of it.
+/// Runs application code in isolation. If the code panics or returns an invalid Erlang term, only
+/// its own caller gets an error.
 fn guarded(code: impl Future<Output = Answer> + Send + 'static) -> Work {
     Box::pin(async move {
         let Ok(answer) = AssertUnwindSafe(code).catch_unwind().await else {

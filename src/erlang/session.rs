@@ -1,8 +1,10 @@
-//! Plays the processes that one Erlang node talks to: it turns signals into jobs, and the ends of jobs into signals.
+//! Emulates the processes that one Erlang node talks to. It turns incoming signals into jobs, and
+//! the results of jobs into outgoing signals.
 //!
-//! Erlang promises that the messages from one process to another come in their order, so a call after a cast sees its effect. The
-//! servers of a cluster promise no order for calls that are on their way together. So the requests of one sender for one server, or for
-//! one module, are a *lane*: each begins when the one before has ended. A spawned process is in no lane, as in Erlang.
+//! Erlang guarantees FIFO order between two processes, so a call after a cast sees the cast's
+//! effect. The actors of a cluster guarantee no order for concurrent calls. So the requests of one
+//! sender for one actor, or for one module, form a *lane*, in which each request starts when the
+//! previous one has ended. As in Erlang, spawned processes are not ordered.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -21,23 +23,25 @@ use crate::error::Outcome;
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 
-/// The most bytes of a frame that we read. We pass over the rest, and refuse its request.
+/// The maximum frame size. We skip the remainder of a longer frame, and reject its request.
 pub(super) const FRAME_MAX: usize = 1 << 20;
-/// With so many jobs, or so many bytes of their frames, we read nothing from the peer until one has ended.
+/// The backpressure limits. At this many jobs, or this many bytes of their frames, we stop reading
+/// from the peer until a job ends.
 const JOBS_MAX: usize = 1_024;
 const BYTES_MAX: usize = 2 * FRAME_MAX;
-/// The most links and monitors of a spawned process. A further one ends at once, with `system_limit`.
+/// The limit on links and monitors of a spawned process. A further one fires at once, with
+/// `system_limit`.
 const WATCHERS_MAX: usize = 16;
 
-/// The sender, the name, and the key if the name is a server type.
+/// Identifies a lane: the sender, the name, and the key if the name is an actor type.
 type Lane = (Option<codec::PidNumbers>, NameId, Option<String>);
 type Job = BoxFuture<'static, Ended>;
 
-/// The result of a job, and whom the session must tell.
+/// The result of a job, and whom the session must notify.
 enum Ended {
     Request {
         lane: Lane,
-        /// The name or the pid, as the sender has it.
+        /// The name or the pid, as the sender addressed it.
         to: Term,
         caller: Option<Caller>,
         answer: Answer,
@@ -52,22 +56,22 @@ enum Ended {
 /// A spawned process that still runs.
 struct Process {
     watchers: Vec<Watcher>,
-    /// The bytes of the frames that have spawned the process and added its watchers.
+    /// The total size of the frames that spawned the process and added its watchers.
     bytes: usize,
 }
 
-/// All that one peer has begun.
+/// The requests and processes that one peer has started.
 pub(super) struct Session {
     names: Arc<Names>,
-    /// The serial of the pids that this session makes.
+    /// The serial of the pids that this session creates.
     serial: u32,
     pub(super) outgoing: Outgoing,
     running: JoinSet<Ended>,
-    /// The lanes that have a running job, each with the jobs that wait behind it.
+    /// The lanes that have a running job, each with its queued jobs.
     lanes: HashMap<Lane, VecDeque<Job>>,
     processes: HashMap<u32, Process>,
     last_process: u32,
-    /// The jobs that run or wait, and the bytes of their frames.
+    /// The number of running or queued jobs, and the total size of their frames.
     jobs: usize,
     bytes: usize,
     failed_casts: Arc<Throttle>,
@@ -89,12 +93,12 @@ impl Session {
         }
     }
 
-    /// Whether it takes another signal.
+    /// Whether the session is below its backpressure limits.
     pub(super) fn has_room(&self) -> bool {
         self.jobs < JOBS_MAX && self.bytes < BYTES_MAX
     }
 
-    /// Takes a signal whose frame had so many bytes.
+    /// Handles a signal. `bytes` is the size of its frame.
     pub(super) fn receive(&mut self, signal: Incoming, bytes: usize) {
         match signal {
             // A hidden node answers each tick.
@@ -114,15 +118,16 @@ impl Session {
             }
             Incoming::Spawn(spawn) => self.spawn(spawn, bytes),
             Incoming::Watch { of, watcher } => self.watch(of, watcher, bytes),
-            // From now on the peer ignores the exit of that link, so we need not forget it.
+            // From now on the peer ignores an exit over that link, so we need not remove the link.
             Incoming::Unlink { id, from, to } => self.outgoing.unlinked(id, to, from),
             Incoming::Ignored => {}
         }
     }
 
-    /// Waits for the end of a job, and tells whom it concerns. None if there is no job. If you drop the future, nothing is lost.
+    /// Waits for a job to end, and notifies its caller or watchers. None if there is no job. This
+    /// is cancel safe.
     pub(super) async fn finish_one(&mut self) -> Option<()> {
-        // A job ends otherwise only with its runtime.
+        // Joining fails only when the runtime shuts down.
         match self.running.join_next().await?.ok()? {
             Ended::Request {
                 lane,
@@ -159,7 +164,7 @@ impl Session {
         request: Option<Term>,
         bytes: usize,
     ) {
-        // A caller has a monitor, which has told it that there is no such process.
+        // A caller's monitor has already reported that there is no such process.
         let Some(name) = self.names.find(&to) else {
             return;
         };
@@ -199,7 +204,7 @@ impl Session {
         }
     }
 
-    /// Starts a process that lives as long as its one function runs.
+    /// Starts an emulated process that lives as long as its one function runs.
     fn spawn(&mut self, mut spawn: Spawn, bytes: usize) {
         let Some(arguments) = spawn.arguments.take() else {
             return self.outgoing.spawned(&spawn, Term::atom("system_limit"));
@@ -233,7 +238,7 @@ impl Session {
     }
 
     fn watch(&mut self, of: Term, watcher: Watcher, bytes: usize) {
-        // A name ends with the connection, and the peer sees that by itself.
+        // A registered name ends only with the connection, which the peer detects by itself.
         if self.names.find(&of).is_some() {
             return;
         }
@@ -266,8 +271,9 @@ impl Drop for Session {
     }
 }
 
-/// `erpc`, and `rpc` through it, spawn a function of their own that calls the wanted one. Returns the wanted one, after the reference by
-/// which a caller knows the result.
+/// Unwraps a spawn by `erpc` or `rpc`, which spawn a wrapper function around the target. Returns
+/// the reference that identifies the result to the caller, and then the target's module, function
+/// and arguments.
 fn unwrapped(
     module: Term,
     function: Term,
@@ -289,12 +295,12 @@ fn unwrapped(
     }
 }
 
-/// The reason with which the process of `erpc:call` ends.
+/// Builds the exit reason of the process of `erpc:call`.
 fn erpc_result(reference: Term, result: Result<Term, Failed>) -> Term {
     let (class, rest) = match result {
         Ok(value) => ("return", vec![value]),
         Err(Failed::Undefined(stack)) => ("error", vec![Term::atom("undef"), stack]),
-        // Just as if the caller's own time had run out.
+        // The same error as if the caller's own timeout had expired.
         Err(Failed::With(Exception(Cause::Unknown))) => (
             "error",
             vec![Term::tuple(["erpc", "timeout"].map(Term::atom))],
@@ -311,7 +317,8 @@ fn too_large() -> Exception {
     Exception::told(Outcome::NotDone, "too_large", text)
 }
 
-/// Nobody waits for a cast, so the log tells if it has failed. One that lacks only its answer has not failed.
+/// Logs a failed cast, since no caller waits for the error. A cast that was executed and only lost
+/// its reply has not failed.
 fn log_cast(names: &Names, throttle: &Throttle, to: &Term, exception: &Exception) {
     if !exception.is_done()
         && let Some(suppressed) = throttle.pass()

@@ -1,11 +1,12 @@
-//! Reads and writes the frames that follow the handshake. A frame has a control tuple, which begins with a number, and perhaps one more
-//! term. An empty frame is a tick.
+//! Parses and builds the distribution frames that follow the handshake. A frame has a control
+//! tuple, which begins with an opcode, and optionally one more term. An empty frame is a tick
+//! (keepalive).
 
 use super::codec::{self, Reader};
 use super::handshake::Flags;
 use super::term::{Kind, Term};
 
-/// The byte with which a frame without an atom cache begins.
+/// The first byte of a frame without an atom cache.
 const PASS_THROUGH: u8 = 112;
 
 const LINK: i128 = 1;
@@ -21,16 +22,16 @@ const SEND_TO_ALIAS: i128 = 33;
 const UNLINK: i128 = 35;
 const UNLINKED: i128 = 36;
 const ALTERNATE_ACTION: i128 = 37;
-// These have a token of `seq_trace` at their end, which we ignore.
+// These signals end with a `seq_trace` token, which we ignore.
 const TRACED_SEND: i128 = 12;
 const TRACED_SEND_TO_NAME: i128 = 16;
 const TRACED_SEND_FROM: i128 = 23;
 const TRACED_SPAWN: i128 = 30;
 
-/// The flag of [`ALTERNATE_ACTION`] that says: the receiver is an alias.
+/// The flag of [`ALTERNATE_ACTION`] that marks the receiver as an alias.
 const TO_ALIAS: i128 = 4;
 
-/// A signal from a peer. Where a term is optional, none means that it is too long or too deep for us.
+/// A signal from a peer. An optional term is `None` if it exceeds our size or depth limit.
 #[derive(PartialEq, Debug)]
 pub(super) enum Incoming {
     Tick,
@@ -41,7 +42,7 @@ pub(super) enum Incoming {
         caller: Option<Caller>,
         request: Option<Term>,
     },
-    /// A question of the module `sys`, which `gen_server:stop` asks, too.
+    /// A system message of the module `sys`. `gen_server:stop` sends one, too.
     System {
         to: Term,
         caller: Caller,
@@ -57,7 +58,7 @@ pub(super) enum Incoming {
         from: Term,
         to: Term,
     },
-    /// Plain messages, exits, the ends of monitors, and what later releases add.
+    /// Plain messages, exits, demonitors, and signals that later releases add.
     Ignored,
 }
 
@@ -68,7 +69,7 @@ pub(super) struct Caller {
     tag: Term,
 }
 
-/// The wish for a new process, which is also how `rpc` and `erpc` call.
+/// A spawn request. `rpc` and `erpc` also make their calls this way.
 #[derive(PartialEq, Debug)]
 pub(super) struct Spawn {
     id: Term,
@@ -80,7 +81,7 @@ pub(super) struct Spawn {
     pub(super) arguments: Option<Vec<Term>>,
 }
 
-/// A process that wants to hear of the end of another one.
+/// A process that links to or monitors another one.
 #[derive(PartialEq, Debug)]
 pub(super) struct Watcher {
     pid: Term,
@@ -88,7 +89,7 @@ pub(super) struct Watcher {
     monitor: Option<Term>,
 }
 
-/// Reads a frame, or the beginning of one. None if no Erlang node sends it.
+/// Parses a frame, which may be truncated. None if the frame is invalid.
 pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
     if frame.is_empty() {
         return Some(Incoming::Tick);
@@ -116,7 +117,8 @@ pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
     })
 }
 
-/// Reads `{'$gen_call', {Pid, Tag}, Request}` or `{'$gen_cast', Request}` piece by piece, so we know whom to tell if the request is too much.
+/// Parses `{'$gen_call', {Pid, Tag}, Request}` or `{'$gen_cast', Request}` element by element, so
+/// that we know the caller even if the request is too large.
 fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incoming> {
     let caller = match (reader.whole_tuple()?, reader.element()?) {
         (2, label) if label.is_atom("$gen_cast") => None,
@@ -192,7 +194,7 @@ impl Caller {
 }
 
 impl Spawn {
-    /// The parent, as often as it has asked to hear of the end.
+    /// Returns one watcher for each link or monitor that the parent asked for.
     pub(super) fn watchers(&self) -> Vec<Watcher> {
         let link = self.links.then_some(None);
         let monitor = self.monitors.then(|| Some(self.id.clone()));
@@ -204,7 +206,7 @@ impl Spawn {
     }
 }
 
-/// The frames that wait to be written to one peer.
+/// The send buffer for one peer.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     peer: Flags,
@@ -225,7 +227,8 @@ impl Outgoing {
         self.bytes.extend([0; 4]);
     }
 
-    /// Answers a call. The answer goes to the alias if there is one: then a caller that has given up never sees it.
+    /// Replies to a call. The reply goes to the alias if there is one, so a caller that has timed
+    /// out never sees it.
     pub(super) fn reply(&mut self, server: Term, caller: Caller, answer: Term) {
         let (number, fields) = match caller.alias() {
             Some(alias) if self.peer.has(Flags::ALTERNATE_ACTION) => (
@@ -238,8 +241,8 @@ impl Outgoing {
         self.frame(number, fields, Some(Term::tuple([caller.tag, answer])));
     }
 
-    /// Tells a caller that its call has failed. To a caller, a server that crashes is one whose monitor says so. If we do not know the
-    /// monitor, the answer is `{error, Reason}`.
+    /// Fails a call. An Erlang caller learns of a crash through its monitor, so this sends `DOWN`.
+    /// If we do not know the monitor, the reply is `{error, Reason}`.
     pub(super) fn fail(&mut self, called: Term, server: Term, caller: Caller, reason: Term) {
         match caller.monitor() {
             Some(monitor) => self.frame(DOWN, [called, caller.pid, monitor, reason], None),
@@ -247,7 +250,8 @@ impl Outgoing {
         }
     }
 
-    /// Tells a parent the pid of its new process, or with an atom why there is none.
+    /// Sends the parent the pid of its new process, or an atom with the reason why the spawn
+    /// failed.
     pub(super) fn spawned(&mut self, spawn: &Spawn, result: Term) {
         let is_there = result.is(Kind::Pid);
         let flags =
@@ -256,7 +260,7 @@ impl Outgoing {
         self.frame(SPAWNED, [id, parent, Term::Integer(flags), result], None);
     }
 
-    /// Tells a watcher that a process has ended.
+    /// Notifies a watcher that a process has ended.
     pub(super) fn ended(&mut self, process: Term, watcher: Watcher, reason: Term) {
         match watcher.monitor {
             Some(monitor) => self.frame(DOWN, [process, watcher.pid, monitor, reason], None),

@@ -1,9 +1,9 @@
-//! The values of Erlang, and how its shell writes them.
+//! Erlang terms, their validation, and their formatting as in an Erlang shell.
 
 use std::collections::HashSet;
 use std::fmt::{self, Write};
 
-/// The most characters of an atom.
+/// The maximum length of an atom, in characters.
 const ATOM_MAX: usize = 255;
 
 /// Erlang reads these keywords as atoms only in quotes.
@@ -13,35 +13,38 @@ const RESERVED: [&str; 29] = [
     "orelse", "receive", "rem", "try", "when", "xor",
 ];
 
-/// A value of Erlang. Its text is what an Erlang shell would show.
+/// An Erlang term. It is displayed as an Erlang shell would show it.
 ///
-/// [`read`](Self::read) and [`of`](Self::of) turn terms into your own types, and back.
+/// [`read`](Self::read) and [`of`](Self::of) convert terms to your own types, and back.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Term {
-    /// An integer. One that is too large for this is [opaque](Opaque).
+    /// An integer. One that does not fit is [opaque](Opaque).
     Integer(i128),
     /// A float. Erlang has neither NaN nor infinity.
     Float(f64),
-    /// An atom, of 255 characters at most. Erlang never frees one, so make none of what clients say.
+    /// An atom of at most 255 characters. Erlang never frees atoms, so do not create them from
+    /// client input.
     Atom(String),
-    /// A binary, which is also a string of Elixir.
+    /// A binary, which is also an Elixir string.
     Binary(Vec<u8>),
     /// A tuple.
     Tuple(Vec<Term>),
-    /// A list, which is also a string of Erlang.
+    /// A list, which is also an Erlang string.
     List(Vec<Term>),
-    /// A map. No key may be there twice. The pairs come in any order, which `==` does not ignore.
+    /// A map. Keys must be unique. The pairs may come in any order, but `==` compares the order,
+    /// too.
     Map(Vec<(Term, Term)>),
-    /// A term that Rust cannot look into, such as a pid. It can be sent back.
+    /// A term that Rust cannot inspect, such as a pid. It can be sent back.
     Opaque(Opaque),
 }
 
-/// A pid, a reference, a port, a fun, a bit string, an improper list, or an integer beyond `i128`, as it came.
+/// A pid, a reference, a port, a fun, a bit string, an improper list, or an integer beyond `i128`,
+/// kept as it was received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opaque {
     pub(super) kind: Kind,
-    /// In the external format.
+    /// The encoding in the external term format.
     pub(super) bytes: Box<[u8]>,
 }
 
@@ -57,12 +60,12 @@ pub(super) enum Kind {
 }
 
 impl Term {
-    /// The atom of that name.
+    /// Creates the atom of that name.
     pub fn atom(name: impl Into<String>) -> Self {
         Self::Atom(name.into())
     }
 
-    /// The tuple of these elements.
+    /// Creates a tuple of these elements.
     pub fn tuple(elements: impl IntoIterator<Item = Self>) -> Self {
         Self::Tuple(elements.into_iter().collect())
     }
@@ -81,12 +84,13 @@ impl Term {
         matches!(self, Self::Opaque(it) if it.kind == kind)
     }
 
-    /// The beginning of its text, for a message.
+    /// The beginning of the term's text, for error messages.
     pub(super) fn brief(&self) -> String {
         format!("{self:.200}")
     }
 
-    /// Why Erlang has no such term. A node that gets one hangs up.
+    /// Checks that the term is valid in Erlang. An Erlang node that receives an invalid term
+    /// disconnects.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         match self {
             Self::Float(number) if !number.is_finite() => Err("a float is not finite"),
@@ -139,7 +143,7 @@ impl Term {
     }
 }
 
-/// With a precision, as in `{:.80}`, the text ends after so many characters.
+/// A precision, as in `{:.80}`, truncates the text to that many characters.
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = String::new();

@@ -1,4 +1,5 @@
-//! A session, with the frames that real Erlang nodes have sent, and without one.
+//! Tests of a session, with frames captured from real Erlang nodes and with synthetic ones. They
+//! need no Erlang installation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -17,12 +18,16 @@ use super::session::{FRAME_MAX, Session};
 use super::{Exception, Term, connection, signal};
 use crate::node::Node;
 
-/// The flags of a node, and then its frames, each a line of hex digits. It did this:
+/// Captures of a real node: its flags and then its frames, each as a line of hex digits. The node
+/// ran this:
 ///
 /// ```text
-/// net_adm:ping(N), rpc:call(N, interface, reward_player, [<<"ann">>, 5]),
-/// gen_server:call({interface, N}, {reward_player, <<"ann">>, 2}), catch gen_server:call({interface, N}, nope),
-/// gen_server:cast({interface, N}, {reward_player, <<"ann">>, 1}), catch gen_server:call({shelf, N}, a).
+/// net_adm:ping(N),
+/// rpc:call(N, interface, reward_player, [<<"ann">>, 5]),
+/// gen_server:call({interface, N}, {reward_player, <<"ann">>, 2}),
+/// catch gen_server:call({interface, N}, nope),
+/// gen_server:cast({interface, N}, {reward_player, <<"ann">>, 1}),
+/// catch gen_server:call({shelf, N}, a).
 /// ```
 const OTP_25: &str = include_str!("tests/otp25.txt");
 const OTP_29: &str = include_str!("tests/otp29.txt");
@@ -37,7 +42,8 @@ fn captured(text: &str) -> (Flags, Vec<Vec<u8>>) {
     (Flags(flags), lines.map(bytes).collect())
 }
 
-/// The module `interface`: `reward_player` answers with its amount, and `hang` never does. Also returns how many functions have begun.
+/// Registers the module `interface`, where `reward_player` returns its amount and `hang` never
+/// returns. Also returns a counter of started functions.
 async fn names() -> (Arc<Names>, Arc<AtomicUsize>) {
     let node = Node::builder("a").solo().start().await.unwrap();
     let begun = Arc::new(AtomicUsize::new(0));
@@ -58,7 +64,7 @@ async fn names() -> (Arc<Names>, Arc<AtomicUsize>) {
     (Arc::new(Names::new(node, us, list)), begun)
 }
 
-/// The terms of each frame that the session sends because of this one.
+/// Feeds a frame to the session, and returns the terms of each frame that it sends in response.
 async fn answers(session: &mut Session, frame: &[u8]) -> Option<Vec<Vec<Term>>> {
     session.receive(signal::read(frame)?, frame.len());
     while session.finish_one().await.is_some() {}
@@ -121,7 +127,8 @@ fn no_damaged_frame_hurts_a_session() {
     });
 }
 
-/// `gen_server:cast({interface, N}, {hang, Load})` of that sender, with its length.
+/// Builds the length-prefixed frame of `gen_server:cast({interface, N}, {hang, Load})` from that
+/// sender.
 fn cast(sender: u32, load: usize) -> Vec<u8> {
     let from = codec::pid("c@d", [sender, 0, 9]);
     let control = [

@@ -1,4 +1,5 @@
-//! Turns terms into the values of Rust, and back. Calls, and answers of unknown types, go through the plain values that JSON becomes, too.
+//! Converts Erlang terms to Rust values, and back. Calls, and replies of unknown types, go through
+//! the same untyped values as JSON does.
 
 use rmpv::Value;
 use serde::Serialize;
@@ -15,24 +16,28 @@ use crate::foreign;
 const NOTHING: [&str; 3] = ["nil", "null", "undefined"];
 
 impl Term {
-    /// Reads a value of your own type, [by the rules for calls](crate::guide::erlang#calls-and-answers).
+    /// Deserializes a value of your own type, [by the rules for
+    /// calls](crate::guide::erlang#calls-and-answers).
     ///
     /// # Errors
-    /// The term is no such value: a [bad call](Exception::bad_call).
+    /// The term does not match the type: a [bad call](Exception::bad_call).
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Exception> {
         foreign::read(&mut value_of(self.clone())?).map_err(Exception::bad_call)
     }
 
-    /// The term of a value, [as one would write it in Erlang](crate::guide::erlang#answers-in-your-own-form): `Err(RoomFull)` is
+    /// Serializes a value as [the idiomatic Erlang
+    /// term](crate::guide::erlang#answers-in-your-own-form): `Err(RoomFull)` becomes
     /// `{error, room_full}`.
     ///
     /// # Errors
-    /// The value cannot be written. The exception says that the call was carried out, and that its answer is lost.
+    /// The value cannot be serialized. The exception reports that the call was executed, and that
+    /// its reply is lost.
     pub fn of(value: &impl Serialize) -> Result<Self, Exception> {
         value.serialize(Writer).map_err(Exception::answer_lost)
     }
 
-    /// The key of a server: the text of a binary, a string, an atom or an integer. `<<"7">>`, `"7"`, `'7'` and `7` are one key.
+    /// Converts the term to an actor's key: the text of a binary, a string, an atom or an integer.
+    /// `<<"7">>`, `"7"`, `'7'` and `7` are the same key.
     ///
     /// # Errors
     /// The term is something else, or is `nil`, `null` or `undefined`: a [bad call](Exception::bad_call).
@@ -57,8 +62,9 @@ impl Term {
         })
     }
 
-    /// The id of a call. None for `nil`, `null` and `undefined`. A binary in UTF-8 is the same id as that text in Rust or in an
-    /// `Idempotency-Key`, and an integer as that number.
+    /// Converts the term to the idempotency id of a call. None for `nil`, `null` and `undefined`. A
+    /// UTF-8 binary is the same id as that text in Rust or in an `Idempotency-Key`, and an integer
+    /// is the same id as that number.
     pub fn id(&self) -> Option<CallId> {
         if let Self::Binary(bytes) = self
             && let Ok(text) = str::from_utf8(bytes)
@@ -78,7 +84,8 @@ impl Term {
     }
 }
 
-/// The same term, with the pairs of each map in one order. Two Erlang nodes may send equal maps in different orders.
+/// Returns the term with the pairs of each map in canonical order. Two Erlang nodes may send equal
+/// maps in different orders.
 fn sorted(term: &Term) -> Term {
     match term {
         Term::Tuple(items) => Term::tuple(items.iter().map(sorted)),
@@ -92,7 +99,7 @@ fn sorted(term: &Term) -> Term {
     }
 }
 
-/// The plain value of a term that a caller has sent.
+/// Converts a caller's term to an untyped value.
 pub(super) fn value_of(term: Term) -> Result<Value, Exception> {
     Ok(match term {
         Term::Integer(number) => match (i64::try_from(number), u64::try_from(number)) {
@@ -133,7 +140,8 @@ pub(super) fn value_of(term: Term) -> Result<Value, Exception> {
     })
 }
 
-/// The term of an answer. A value does not tell its type, so we know a `Result` by its form, and only as the whole answer.
+/// Converts an untyped reply to a term. Without the type, a `Result` is recognized by its shape,
+/// and only at the top level.
 pub(super) fn answer_of(value: Value) -> Term {
     let tag = match value.as_map().map(Vec::as_slice) {
         Some([(name, _)]) if name.as_str() == Some("Ok") => "ok",
@@ -173,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    /// The answer as `expose` gives it.
+    /// Formats a reply as `expose` returns it.
     fn plain(value: &impl Serialize) -> String {
         let bytes = foreign::packed(value).unwrap();
         answer_of(rmpv::decode::read_value(&mut &bytes[..]).unwrap()).to_string()

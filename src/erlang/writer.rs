@@ -1,4 +1,5 @@
-//! Writes a value of a known type as the term that a programmer in Erlang would have made. Only the names in the source become atoms.
+//! A serde serializer from typed values to idiomatic Erlang terms. Only names from the source code
+//! become atoms.
 
 use std::fmt::Display;
 
@@ -6,7 +7,7 @@ use serde::ser::{self, Serialize, Serializer};
 
 use super::term::Term;
 
-/// Why a value cannot be written.
+/// Why a value cannot be serialized.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Error(String);
@@ -19,10 +20,10 @@ impl ser::Error for Error {
 
 type Written = Result<Term, Error>;
 
-/// Writes one value.
+/// Serializes one value.
 pub(super) struct Writer;
 
-/// The term of a float. Erlang has only finite ones.
+/// Converts a float. Erlang has only finite floats, so the others become atoms.
 pub(super) fn float(number: f64) -> Term {
     match number {
         f64::INFINITY => Term::atom("infinity"),
@@ -109,7 +110,7 @@ impl Serializer for Writer {
         variant: &str,
         value: &T,
     ) -> Written {
-        // By its type, `Ok(())` has nothing to say. `Ok(None)` has.
+        // The type of `Ok(())` has no payload, so it becomes a bare atom. `Ok(None)` has a payload.
         let (is_empty, value) = (size_of_val(value) == 0, value.serialize(self)?);
         Ok(match is_empty && value.is_atom("nil") {
             true => tag(of, variant),
@@ -186,7 +187,7 @@ items! {
     SerializeTupleVariant serialize_field Tuple,
 }
 
-/// The pairs of a map, and the atom before it if it has the fields of a variant.
+/// The pairs of a map. For a struct variant, also the atom that tags them.
 #[derive(Default)]
 pub(super) struct Pairs {
     tag: Option<Term>,

@@ -1,15 +1,17 @@
-//! Reads a call from a value that a client in another language has written. The client leaves out the [`ReplyTo`](crate::ReplyTo).
+//! A lenient deserializer for calls from clients in other languages. The client omits the
+//! [`ReplyTo`](crate::ReplyTo).
 //!
 //! ```text
 //!   Reward(i64, ReplyTo<_>)         {"Reward": [5]}, or {"Reward": 5}
 //!   Points(ReplyTo<_>)              "Points", or {"Points": []}
 //!   Set { text: String, to: … }     {"Set": {"text": "hi"}}
 //! ```
-//! A variant may also be a list that begins with its name, as the tuples of Erlang do: `["reward", 5]`, `["set", {"text": "hi"}]`. A name
-//! may differ from that in Rust in its case and its underscores.
+//! A variant may also be a list that begins with its name, like an Erlang tuple: `["reward", 5]`,
+//! `["set", {"text": "hi"}]`. Variant names match regardless of case and underscores.
 //!
-//! A `ReplyTo` asks a reader to ignore whatever comes. So in a tuple that is too short, such a question takes no item. A missing field is
-//! noticed by the type and not by the reader. So [`read`] tries once more, with a null under that name.
+//! A `ReplyTo` deserializes through `deserialize_ignored_any`. In a tuple that is too short, that
+//! method consumes no item. A missing struct field is detected by the type and not by the
+//! deserializer, so [`read`] retries with a null under that name.
 
 use std::fmt::Display;
 use std::slice;
@@ -22,10 +24,10 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-/// How many maps of a call are tried as the place of a missing field, the outermost first.
+/// How many maps of a call are tried as the location of a missing field, outermost first.
 const MAPS_MAX: usize = 8;
 
-/// Reads a call. `value` is as before afterwards.
+/// Deserializes a call. `value` is modified temporarily, and restored before this returns.
 pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
     let error = match T::deserialize(Loose(value)) {
         Ok(call) => return Ok(call),
@@ -34,7 +36,7 @@ pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> 
     let Error::Missing(field) = error else {
         return Err(error.to_string());
     };
-    // A later try has got past the missing `ReplyTo`, and may know what is really wrong.
+    // A retry that gets past the missing `ReplyTo` may report the real error.
     let mut reason = error;
     for number in 0..MAPS_MAX {
         let Some(map) = nth_map(value, number) else {
@@ -52,7 +54,7 @@ pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> 
     Err(reason.to_string())
 }
 
-/// The map of that number, level by level.
+/// Returns the map with that index, in breadth-first order.
 fn nth_map(value: &mut Value, mut number: usize) -> Option<&mut Vec<(Value, Value)>> {
     let mut next = std::collections::VecDeque::from([value]);
     let may_have_maps = |value: &&mut Value| value.is_map() || value.is_array();
@@ -92,11 +94,12 @@ impl de::Error for Error {
     }
 }
 
-/// Reads one value.
+/// Deserializes one value.
 #[derive(Clone, Copy)]
 struct Loose<'a>(&'a Value);
 
-/// JSON has only texts as keys, and no numbers of 128 bits. So a text counts as a number where one is wanted.
+/// JSON has only string keys, and no 128-bit numbers. So a string is accepted where a number is
+/// expected.
 macro_rules! numbers {
     ($($read:ident $visit:ident $number:ty,)*) => { $(
         fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -204,7 +207,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
 /// The items of a list or a tuple.
 struct Items<'a> {
     left: slice::Iter<'a, Value>,
-    /// How many places the type has beyond the items that are left.
+    /// How many more fields the type has than there are items left.
     gaps: usize,
 }
 
@@ -243,7 +246,7 @@ impl<'de> SeqAccess<'de> for Items<'de> {
     }
 }
 
-/// Passes questions on to the next item.
+/// Delegates deserializer methods to the next item.
 macro_rules! of_next_item {
     ($($read:ident($($name:ident: $kind:ty),*))*) => { $(
         fn $read<V: Visitor<'de>>(self, $($name: $kind,)* visitor: V) -> Result<V::Value, Error> {
@@ -252,14 +255,14 @@ macro_rules! of_next_item {
     )* };
 }
 
-/// Reads the next place.
+/// Deserializes the next field.
 impl<'de> Deserializer<'de> for &mut Items<'de> {
     type Error = Error;
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.gaps.checked_sub(1) {
             Some(gaps) => self.gaps = gaps,
-            // The client must not think that this value has counted.
+            // Reject a surplus value, or the client would think that it had been used.
             None if !self.take()?.0.is_nil() => return Err(too_many()),
             None => {}
         }
@@ -301,7 +304,8 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
     }
 }
 
-/// The only one of the names that differs from this one in no more than case and underscores. Otherwise this one. Erlang says `error` for `Err`.
+/// Returns the variant name that matches `name` regardless of case and underscores, if exactly one
+/// does. Otherwise returns `name`. Erlang's `error` means `Err`.
 fn as_in_rust<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
     if (name, names) == ("error", &["Ok", "Err"][..]) {
         return "Err";

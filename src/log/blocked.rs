@@ -1,8 +1,9 @@
-//! Tells the log when the threads of this process do not run. All that follows from that looks like a lost network: the others do not
-//! hear this node, and it does not hear them.
+//! A watchdog that logs when the threads of this process stall. A stall has the same symptoms as a
+//! network partition: the peers do not hear this node, and it does not hear them.
 //!
-//! A thread of its own counts *beats*. The runtime gives a sign of life with each tick of the membership. If that does not come, something
-//! blocks all threads of the runtime. If the beats themselves come late, the whole process did not run.
+//! A dedicated thread counts *beats*. The runtime feeds the watchdog on each tick of the
+//! membership. If it does not, something is blocking all threads of the runtime. If the beats
+//! themselves are late, the whole process was paused.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -18,26 +19,26 @@ use crate::sync::lock;
 
 /// The time between two beats.
 const BEAT: Duration = Duration::from_millis(250);
-/// What takes that many beats is told. The others take a silent node for lost after twice this time.
+/// A stall of this many beats is logged. Peers suspect a silent node after twice this time.
 const LONG: u64 = 4;
 
-/// What the log has said about handlers.
+/// Rate limits the warnings about blocking handlers.
 static HANDLERS: Repeats = Repeats::new();
-/// The beats so far.
+/// The number of beats so far.
 static BEATS: AtomicU64 = AtomicU64::new(0);
-/// The last beat at which the runtime gave a sign of life.
+/// The last beat at which the runtime fed the watchdog.
 static ALIVE: AtomicU64 = AtomicU64::new(0);
 
-/// The thread that counts, of all nodes of this process. It ends when this is dropped.
+/// The watchdog thread, shared by all nodes of this process. It ends when this is dropped.
 pub(crate) struct Watch {
     _ends: Sender<()>,
 }
 
-/// The watch, as long as a node needs it.
+/// The watchdog, as long as a node holds it.
 static WATCH: Mutex<Weak<Watch>> = Mutex::new(Weak::new());
 
 impl Watch {
-    /// Starts the thread, unless it runs already. The log calls it by the name of the first node.
+    /// Starts the thread, unless it runs already. Its log lines carry the name of the first node.
     pub(crate) fn start(node: String) -> Arc<Self> {
         let mut watch = lock(&WATCH);
         watch.upgrade().unwrap_or_else(|| {
@@ -76,19 +77,19 @@ impl Watch {
                 };
             }
         };
-        // Without the thread, nobody tells.
+        // If the thread cannot start, stalls are not logged.
         let _ = thread::Builder::new().name("watch".to_owned()).spawn(work);
         Self { _ends: ends }
     }
 }
 
-/// Notes that the runtime runs.
+/// Records that the runtime is making progress.
 pub(crate) fn sign_of_life() {
     ALIVE.store(BEATS.load(Relaxed), Relaxed);
 }
 
-/// Runs a handler of that server type, and tells the log if it blocks its thread.
-/// The caller pins it: an `async fn` would have room for it twice, and copy it for each call.
+/// Runs a handler of that actor type, and logs a warning if it blocks its thread. The caller pins
+/// the handler: an `async fn` would store it twice, and copy it for each call.
 pub(crate) fn timed<T>(
     node: &str,
     server: &str,

@@ -1,6 +1,7 @@
-//! Lets a message that comes again and again into the log once, and then after longer and longer pauses. Take it for what lasts, such
-//! as a node that cannot be reached: a new cause is told at once. For what others can repeat at will, each time in other words, take
-//! [`Throttle`](super::throttle::Throttle).
+//! Deduplicates log messages with exponential backoff: a repeated message is logged once, and then
+//! at growing intervals. Use it for lasting conditions, such as an unreachable node, where a new
+//! cause should be logged at once. For messages that others can trigger at will with varying text,
+//! use [`Throttle`](super::throttle::Throttle).
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,19 +9,19 @@ use std::time::{Duration, Instant};
 
 use crate::sync::lock;
 
-/// The pause after the first time. Each further one is twice as long.
+/// The initial backoff and its cap. The backoff doubles each time.
 const PAUSE: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
-/// The most messages that are told apart. Further ones count as one message.
+/// How many distinct messages are tracked. Further ones count as one message.
 const MESSAGES_MAX: usize = 256;
 
-/// The messages that the log has.
+/// The messages that were logged recently.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats(Mutex<BTreeMap<String, Logged>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Logged {
-    /// When the message may come again.
+    /// When the message may be logged again.
     next: Instant,
     pause: Duration,
     suppressed: u64,
@@ -31,7 +32,8 @@ impl Repeats {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// `Some(n)` if the log should have this message now, after it was suppressed `n` times.
+    /// Returns `Some(n)` if this message should be logged now, where `n` is how often it was
+    /// suppressed.
     pub(crate) fn pass(&self, message: &str) -> Option<u64> {
         self.pass_at(message, Instant::now())
     }
@@ -39,7 +41,7 @@ impl Repeats {
     fn pass_at(&self, message: &str, now: Instant) -> Option<u64> {
         let mut messages = lock(&self.0);
         if messages.len() >= MESSAGES_MAX {
-            // Whoever has been quiet for a whole pause begins anew.
+            // Forget the messages that have not recurred for a whole backoff period.
             messages.retain(|_, logged| now < logged.next + logged.pause);
         }
         let is_one_more = messages.len() >= MESSAGES_MAX && !messages.contains_key(message);

@@ -1,17 +1,18 @@
-//! Lets a line into the log at most once a second, whatever it says. Take it for what others cause and can repeat at will, each
-//! time in other words: then a hostile peer cannot fill the log. For what lasts, take [`Repeats`](super::repeats::Repeats).
+//! A log rate limiter: at most one line per second, whatever its text. Use it for lines that others
+//! can trigger at will with varying text, so that a hostile peer cannot fill the log. For lasting
+//! conditions, use [`Repeats`](super::repeats::Repeats).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// The least time between two lines.
+/// The minimum interval between two lines.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// When the next line may pass.
+/// The rate limiter for one kind of log line.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     start: Instant,
-    /// Milliseconds since `start` at which the next line may pass.
+    /// When the next line may be logged, in milliseconds since `start`.
     next_ms: AtomicU64,
     suppressed: AtomicU64,
     total: AtomicU64,
@@ -29,12 +30,13 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// How many lines have passed or were suppressed.
+    /// The number of lines so far, logged or suppressed.
     pub(crate) fn total(&self) -> u64 {
         self.total.load(Relaxed)
     }
 
-    /// `Some(n)` if a line may be logged now, after `n` that were suppressed.
+    /// Returns `Some(n)` if a line may be logged now, where `n` is the number suppressed since the
+    /// last one.
     pub(crate) fn pass(&self) -> Option<u64> {
         self.total.fetch_add(1, Relaxed);
         let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);

@@ -1,8 +1,10 @@
-//! Why this node has no link to others: the latest reason for each, and the words for it in all texts that people read.
+//! Connectivity diagnostics: the latest reason why this node has no link to a peer or waits for its
+//! store, and the wording of that reason in error messages and logs.
 //!
-//! The network notes a reason whenever it dials a node in vain, and drops the reason when the node is linked. The errors that tell the
-//! reasons have only the names of the nodes. So the reasons are kept for the whole process. If it runs several nodes, a text may tell
-//! the reason of another one of them.
+//! The network layer records a reason whenever a dial fails, and clears it when the peer is linked.
+//! The errors that display the reasons carry only node names, so the reasons are global to the
+//! process. If the process runs several nodes, a message may show a reason that another of them
+//! recorded.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,18 +12,19 @@ use std::sync::Mutex;
 
 use crate::sync::lock;
 
-/// The most nodes with a reason. At this limit all reasons are dropped, and come again with the next dials.
+/// How many peers can have a reason. At this limit all reasons are dropped, and the next dials
+/// record them again.
 const NODES_MAX: usize = 1024;
 
-/// By the node that was dialled, and by the one that dialled it.
+/// The reasons, keyed by the dialled peer and then by the dialling node.
 static REASONS: Mutex<Reasons> = Mutex::new(BTreeMap::new());
 
-/// For each node of this process, the nodes for which it waits for a minute at most.
+/// For each node of this process, the peers for which its wait times out within a minute.
 static BRIEF: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
 
 type Reasons = BTreeMap<String, BTreeMap<String, Reason>>;
 
-/// Why a node was dialled in vain.
+/// Why a dial failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub(crate) why: Why,
@@ -29,55 +32,56 @@ pub(crate) struct Reason {
     pub(crate) addr: String,
 }
 
-/// What was found at the address of a node.
+/// What was found at a node's address, or what is wrong with its store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// Nothing: the host's name has no address. The system's error says why.
+    /// The host name does not resolve. This is the system's error.
     NoHost(String),
     /// The connection was refused.
     NobodyListens,
-    /// No answer came within so many milliseconds.
+    /// The dial timed out after this many milliseconds.
     NoAnswer(u64),
     /// The connection cannot be made, or broke.
     Broken(String),
-    /// A program that is no node.
+    /// A program that is not a node.
     NoNode,
-    /// A node of that name.
+    /// A different node, which has this name.
     AnotherNode(String),
-    /// A program that speaks TLS: a node of release 0.1.0, or none.
+    /// A program that speaks TLS: a node of release 0.1.0, or not a node at all.
     Tls,
     /// A node with another cookie.
     AnotherCookie,
-    /// A node of that release, which has no version of the messages in common with ours. One of the two is older.
+    /// A node whose release has no wire protocol version in common with ours. `older` names the
+    /// older release.
     AnotherRelease { theirs: String, older: &'static str },
-    /// A node that has our name, or that is linked with another one of our name.
+    /// A node that has our name, or is linked to another node with our name.
     SameName,
-    /// A node whose clock is off by more than a century, or ours is.
+    /// The node's clock or ours is off by more than a century.
     Clock,
-    /// Nodes, but not yet as many as begin a cluster.
+    /// Fewer nodes are present than the bootstrap needs.
     TooFew { there: usize, wanted: usize },
-    /// The node is not there, and its folder is needed.
+    /// The node is absent, and its store is needed.
     HasFolder,
-    /// The node is there, with another folder than it had.
+    /// The node is present, with a different store than before.
     OtherFolder,
-    /// The node is there, and its folder has less than it had.
+    /// The node is present, but its store holds less than before.
     OldFolder,
-    /// The node is there, and its store is needed, but could revive deleted actors.
+    /// The node is present and its store is needed, but the store could revive deleted actors.
     OutdatedStore,
-    /// The node is there, and its store is needed, but some of its entries cannot be read.
+    /// The node is present and its store is needed, but some of the store's entries cannot be read.
     DamagedStore,
-    /// The node is there, with the data directory of another cluster.
+    /// The node is present, with the data directory of another cluster.
     OtherCluster,
-    /// The node is there, and reads its folder.
+    /// The node is present, and is still reading its store.
     ReadsFolder,
-    /// The node is a member, and has a copy of our folder.
+    /// The node is a member, and has a clone of our store.
     SameFolder,
-    /// The node is a member, and its disk takes nothing.
+    /// The node is a member, and its disk accepts no writes.
     DiskGivenUp,
 }
 
 impl Why {
-    /// What is the case at these addresses.
+    /// Describes the problem at these addresses.
     fn fact(&self, at: &str) -> String {
         match self {
             Self::NoHost(error) => format!("the host of {at} cannot be found ({error})"),
@@ -121,7 +125,7 @@ impl Why {
         }
     }
 
-    /// What to do about it. `it` stands for the node that was dialled, or for several.
+    /// Describes the remedy. `it` refers to the dialled node or nodes.
     fn advice(&self, it: &str) -> String {
         match self {
             Self::NoHost(_) => "correct its name, or start that host".to_owned(),
@@ -155,8 +159,8 @@ impl Why {
         }
     }
 
-    /// Whether the node may have ended for good. If not, it runs and only has to be started in another way, and to forget it would
-    /// lose what it holds.
+    /// Whether the node may be gone for good. If not, it is running and only needs to be started
+    /// differently, and forgetting it would lose its data.
     fn may_be_gone(&self) -> bool {
         match self {
             Self::NoHost(_)
@@ -183,7 +187,7 @@ impl Why {
         }
     }
 
-    /// Whether the node is linked, and the reason lies in its folder.
+    /// Whether the node is linked, so that the problem is its store.
     fn is_linked(&self) -> bool {
         matches!(
             self,
@@ -198,7 +202,8 @@ impl Why {
         )
     }
 
-    /// Whether the operator has to correct something, even if the node runs.
+    /// Whether this is a misconfiguration that the operator must correct, even if the node is
+    /// running.
     pub(crate) fn is_mistake(&self) -> bool {
         match self {
             Self::NoHost(_) | Self::NoNode => true,
@@ -215,7 +220,7 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Notes why `node` could not link another one. Returns whether that was the reason the last time, too.
+/// Records why `node` could not link to `peer`. Returns whether the previous reason was the same.
 pub(crate) fn note(node: &str, peer: &str, reason: Reason) -> bool {
     let mut reasons = lock(&REASONS);
     if reasons.len() >= NODES_MAX && !reasons.contains_key(peer) {
@@ -226,7 +231,8 @@ pub(crate) fn note(node: &str, peer: &str, reason: Reason) -> bool {
     last.is_some() && last.as_ref() == of_peer.get(node)
 }
 
-/// Notes that too few nodes are there to begin a cluster, if nothing is known that keeps others away.
+/// Records that too few nodes are present for the bootstrap, unless another reason is known for
+/// that peer.
 pub(crate) fn note_too_few(node: &str, peer: &str, there: usize, wanted: usize) {
     let mut reasons = lock(&REASONS);
     let of_peer = reasons.entry(peer.to_owned()).or_default();
@@ -237,7 +243,8 @@ pub(crate) fn note_too_few(node: &str, peer: &str, there: usize, wanted: usize) 
     }
 }
 
-/// Notes that `node` waits for another one because of its folder. If there is no link to that one, the reason for that says more.
+/// Records that `node` waits for `peer` because of its store. If the peer is not linked, an
+/// existing reason for that is more useful and stays.
 pub(crate) fn note_wait(node: &str, peer: &str, why: Why) {
     let of_link = reason(node, peer).filter(|(_, reason)| !reason.why.is_linked());
     if why.is_linked() || of_link.is_none() {
@@ -246,7 +253,7 @@ pub(crate) fn note_wait(node: &str, peer: &str, why: Why) {
     }
 }
 
-/// Notes for which nodes `node` waits for a minute at most.
+/// Records the peers for which the wait of `node` times out within a minute.
 pub(crate) fn note_brief(node: &str, peers: Vec<String>) {
     match peers.is_empty() {
         true => lock(&BRIEF).remove(node),
@@ -254,7 +261,7 @@ pub(crate) fn note_brief(node: &str, peers: Vec<String>) {
     };
 }
 
-/// Drops the reason of [`note_wait`].
+/// Clears the reason that [`note_wait`] recorded.
 pub(crate) fn end_wait(node: &str, peer: &str) {
     let is_wait = |why: Why| why.is_linked() || why == Why::HasFolder;
     if reason(node, peer).is_some_and(|(_, reason)| is_wait(reason.why)) {
@@ -262,7 +269,7 @@ pub(crate) fn end_wait(node: &str, peer: &str) {
     }
 }
 
-/// Drops the reason why `node` had no link to another one, since it has one now.
+/// Clears the reason for `peer`, since `node` is now linked to it.
 pub(crate) fn clear(node: &str, peer: &str) {
     let mut reasons = lock(&REASONS);
     if let Some(of_peer) = reasons.get_mut(peer) {
@@ -271,7 +278,7 @@ pub(crate) fn clear(node: &str, peer: &str) {
     reasons.retain(|_, of_peer| !of_peer.is_empty());
 }
 
-/// Drops all reasons of a node that has stopped.
+/// Clears all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
     note_brief(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
@@ -280,7 +287,7 @@ pub(crate) fn forget(node: &str) {
     });
 }
 
-/// Whether there is a reason why `node` has no link to each of these.
+/// Whether `node` has recorded a reason for each of these peers.
 pub(crate) fn are_known<'a>(node: &str, peers: impl IntoIterator<Item = &'a str>) -> bool {
     let reasons = lock(&REASONS);
     let is_known = |of_peer: &BTreeMap<_, _>| of_peer.contains_key(node);
@@ -289,14 +296,14 @@ pub(crate) fn are_known<'a>(node: &str, peers: impl IntoIterator<Item = &'a str>
         .all(|peer| reasons.get(peer).is_some_and(is_known))
 }
 
-/// Whether another node runs, but with another cookie than `node`.
+/// Whether `peer` is running with a different cookie than `node`.
 pub(crate) fn has_another_cookie(node: &str, peer: &str) -> bool {
     let reasons = lock(&REASONS);
     let reason = reasons.get(peer).and_then(|of_peer| of_peer.get(node));
     reason.is_some_and(|reason| reason.why == Why::AnotherCookie)
 }
 
-/// Why `node` has no link to the one that a user calls `name`, with the whole name of that one.
+/// Returns the full name of the peer that matches `name`, and why `node` has no link to it.
 pub(crate) fn reason(node: &str, name: &str) -> Option<(String, Reason)> {
     let reasons = lock(&REASONS);
     let is_it = |peer: &str| peer == name || peer.split('@').next() == Some(name);
@@ -304,8 +311,8 @@ pub(crate) fn reason(node: &str, name: &str) -> Option<(String, Reason)> {
     found.find_map(|(peer, of_peer)| Some((peer.clone(), of_peer.get(node)?.clone())))
 }
 
-/// Says for each node why it is not linked, or what is wrong with its folder, if that is known: one line for all nodes with the same
-/// reason.
+/// Explains why each node is not linked, or what is wrong with its store, as far as that is known.
+/// Nodes with the same reason share one line.
 pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let groups = groups(names).into_iter();
     let known = groups.filter_map(|group| Some((group.why.clone()?, group)));
@@ -321,7 +328,7 @@ pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String>
     known.map(line).collect()
 }
 
-/// Says for whom a node waits, why, and what to do about it.
+/// Explains which peers a node waits for, why, and what to do about it.
 pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let texts: Vec<String> = groups(names).iter().map(Group::text).collect();
     match &texts[..] {
@@ -332,7 +339,7 @@ pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String 
 
 /// Nodes that are not linked for the same reason.
 struct Group<'a> {
-    /// None if they have not been dialled in vain yet.
+    /// None if no dial to them has failed yet.
     why: Option<Why>,
     names: Vec<&'a str>,
     addrs: Vec<String>,
@@ -360,14 +367,14 @@ impl Group<'_> {
             true => "that is",
             false => is,
         };
-        // A service has no shell of its own, so the text says where there is one.
+        // A service has no interactive shell, so the text says how to open one.
         format!(
             "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good{}",
             self.end()
         )
     }
 
-    /// The last words of a text about these nodes: whether the wait for them ends by itself.
+    /// The suffix of a message about these nodes, which says whether the wait times out by itself.
     fn end(&self) -> &'static str {
         let brief = lock(&BRIEF);
         let is_brief = |name: &&str| brief.values().flatten().any(|peer| peer == name);

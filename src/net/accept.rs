@@ -1,4 +1,5 @@
-//! Accepts links: the listener, and the acceptor's side of each handshake.
+//! Accepts inbound connections: the TCP listener, its choice of port, and the acceptor's side of
+//! each handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,19 +25,20 @@ use crate::error::StartError;
 use crate::log;
 use crate::log::throttle::Throttle;
 
-/// The most connections whose peers have not proven the cookie yet.
+/// The limit on unauthenticated connections.
 const UNPROVEN_MAX: usize = 512;
-/// How long a handshake may take in all.
+/// The timeout for the whole handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
-/// How long an address may still be in use, and how often we look.
+/// How long binding is retried while the address is in use, and at which interval.
 const FREED_MAX: Duration = Duration::from_millis(500);
 const FREED_LOOK: Duration = Duration::from_millis(20);
-/// The pause after the system failed to accept a connection, for example because too many files are open.
+/// The backoff after a failed `accept`, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Binds the listener: the given address, or the best port of our range.
+/// Binds the listener to the configured address, or to the best port of our range.
 ///
-/// Without an address, tries the port that this name had before, then the ports that no other name had, then the rest.
+/// Without an address, it first tries the port that this name had before, then the ports that no
+/// other name had, and then all others.
 pub(super) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> {
     if let Some(addr) = config.listen {
         let failed = |reason| StartError::Listen {
@@ -69,8 +71,8 @@ pub(super) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> 
     Err(StartError::Listen { addr, reason: last })
 }
 
-/// Binds an address that may still be in use for a moment: by a process that ends, or by one that is just being started. The latter has a
-/// copy of all sockets of its parent until it runs its own program.
+/// Binds an address, and retries briefly while it is in use. It may be held by a process that is
+/// exiting, or by a forked child, which has copies of all its parent's sockets until `exec`.
 async fn bind_soon(addr: SocketAddr) -> io::Result<TcpListener> {
     let deadline = Instant::now() + FREED_MAX;
     loop {
@@ -158,7 +160,7 @@ async fn serve(
         Ok(()) => arbiter::verdict(&attempt.us.member.id.name, &peer.name, hub.existing(peer)),
     };
     match handshake::answer(&mut stream, cookie, &attempt.us, &request, &verdict).await {
-        // The peer has proven the cookie, so we believe it: our own life is over.
+        // The peer has proven the cookie, so we believe it: our own incarnation is stale.
         Err(Ended::Refused(Refusal::Stale(known))) => {
             (hub.events)(Event::Stale { known });
             return Err(Ended::Refused(Refusal::Stale(known)));
@@ -182,7 +184,7 @@ async fn serve(
     hub.settle(&pending.link).await;
     handshake::ready(&mut stream).await?;
     log::debug!(node = %hub.name, peer = %peer, %addr, "handshake accepted");
-    // If another link has replaced this one, the peer learns it by the end of the connection.
+    // If another link has replaced this one, the peer notices when the connection closes.
     pending.open(stream);
     Ok(())
 }
@@ -208,16 +210,17 @@ impl Hub {
         });
     }
 
-    /// Counts and logs a handshake that another side has begun, and that ended without a link.
+    /// Counts and logs an inbound handshake that ended without a link.
     fn log_ended(&self, ended: &Ended, addr: SocketAddr) {
         self.count_ended(ended);
         let node = &self.name;
-        // Nodes look for lost ones again and again, and meet themselves, and whoever has the port now.
+        // These failures are routine: nodes keep redialling lost peers, and reach themselves or
+        // whichever node has the port now.
         let is_usual = match ended {
             Ended::Io(_) => true,
             Ended::Refused(refusal) | Ended::Refusing(refusal) => matches!(
                 refusal,
-                // Busy: a way to a lost node was asked for, and this one does not hear it either.
+                // Busy: a peer asked us to relay to a lost node, which we do not hear either.
                 Refusal::Myself | Refusal::WrongName(_) | Refusal::AlreadyConnected | Refusal::Busy
             ),
             Ended::NotANode(_) | Ended::Tls | Ended::OtherRelease(_) => false,
@@ -225,7 +228,7 @@ impl Hub {
         if is_usual {
             return log::debug!(%node, peer = %addr, reason = %ended, "handshake not finished");
         }
-        // The port is another one each time.
+        // Deduplicate by IP address, since the source port differs each time.
         if let Some(suppressed) = self.refusals.pass(&format!("{} {ended}", addr.ip())) {
             log::warn!(%node, peer = %addr, suppressed = (suppressed > 0).then_some(suppressed), "refused a connection: {ended}");
         }

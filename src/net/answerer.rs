@@ -1,4 +1,4 @@
-//! What answers the questions that come from other nodes.
+//! The handler for admin requests that other nodes proxy to this one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,11 +6,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-/// Answers the shells that other nodes pass on. For the network, a question and its answer are only bytes.
+/// Serves the shell requests that other nodes proxy. To the network layer, requests and responses
+/// are opaque bytes.
 pub(crate) struct Answerer {
-    /// Carries out a question, and returns the answer.
+    /// Executes a request, and returns the response.
     pub(crate) answer: Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Vec<u8>> + Send + Sync>,
-    /// One permit for each question that is being answered.
+    /// One permit for each request in progress.
     pub(crate) places: Arc<Semaphore>,
 }
 

@@ -1,7 +1,10 @@
-//! Decides which of several links between two nodes stays, by pure rules that are the same at both ends.
+//! Resolves duplicate connections, as after a simultaneous open or a reconnect. Pure rules, which
+//! are the same at both ends, decide which link between two nodes stays. This file also detects
+//! stale incarnations.
 //!
-//! The initiator decides: only the initiator can know that a link is dead at its own end while the acceptor still has
-//! it. If both nodes initiate at once, the link that the lower name initiates stays.
+//! The initiator decides, because only it can know that a link is half-open: dead at its own end
+//! while the acceptor still has it. If both nodes dial at once, the link that the lower name
+//! initiated stays.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -9,19 +12,20 @@ use super::handshake::{Face, Verdict};
 use super::refusal::Refusal;
 use crate::protocol::types::NodeName;
 
-/// The most names whose incarnations are remembered. The name that was added first is dropped first.
+/// How many names have their incarnation remembered. Beyond that, the oldest entry is dropped.
 const KNOWN_MAX: usize = 1024;
 
-/// A link that this end already has with the peer's name. It need not be ready yet.
+/// A link that this end already has to the peer's name. It need not be ready yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Existing {
-    /// The link's name.
+    /// The link's id.
     pub(super) id: u64,
     /// Whether it is ready.
     pub(super) up: bool,
     /// Whether this end initiated it.
     pub(super) outbound: bool,
-    /// Whether it was registered after the new attempt began. Then the other end may not have known it.
+    /// Whether it was registered after the new attempt began. If so, the other end may not have
+    /// known about it.
     pub(super) newer: bool,
 }
 
@@ -34,7 +38,8 @@ pub(super) enum Choice {
     Keep,
 }
 
-/// The acceptor's first answer. `existing` must be a link to the same life of the peer: a link to an older life never stays.
+/// The acceptor's first decision. `existing` must be a link to the same incarnation of the peer: a
+/// link to an older incarnation never stays.
 pub(super) fn verdict(me: &NodeName, peer: &NodeName, existing: Option<Existing>) -> Verdict {
     match existing {
         Some(existing) if existing.outbound && !existing.up && me < peer => {
@@ -47,7 +52,7 @@ pub(super) fn verdict(me: &NodeName, peer: &NodeName, existing: Option<Existing>
     }
 }
 
-/// The initiator's decision. `have` is the link that the acceptor has.
+/// The initiator's decision. `have` is the link that the acceptor reported.
 pub(super) fn commit(
     me: &NodeName,
     peer: &NodeName,
@@ -61,7 +66,7 @@ pub(super) fn commit(
         return Choice::Keep;
     }
     match (existing.up, existing.outbound) {
-        // The link was ready here before we dialled. So the acceptor had it, and has lost it.
+        // The link was up here before we dialled. So the acceptor had it, and has lost it.
         (true, _) if !existing.newer => Choice::Take,
         (true, _) => Choice::Keep,
         // The existing link is another dial of ours, and as good as this one.
@@ -70,7 +75,8 @@ pub(super) fn commit(
     }
 }
 
-/// The acceptor's decision after the initiator has committed itself. The initiator knew that the acceptor had the link `have`.
+/// The acceptor's decision after the initiator has committed. `have` is the link that the acceptor
+/// reported to the initiator.
 pub(super) fn accept(
     me: &NodeName,
     peer: &NodeName,
@@ -79,9 +85,9 @@ pub(super) fn accept(
 ) -> Choice {
     match existing {
         None => Choice::Take,
-        // The initiator knew that we have this link, and no longer has it itself.
+        // The initiator knew that we have this link, and has lost its own end of it.
         Some(existing) if have == Some(existing.id) => Choice::Take,
-        // The initiator made the existing link, too, and now prefers the new one.
+        // The initiator also dialled the existing link, and now prefers the new one.
         Some(existing) if !existing.outbound => Choice::Take,
         Some(_) => by_name(peer < me),
     }
@@ -95,7 +101,7 @@ fn by_name(initiator_is_lower: bool) -> Choice {
     }
 }
 
-/// The latest known life of each name.
+/// The latest known incarnation of each name.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     lives: HashMap<NodeName, (u64, u64)>,
@@ -103,10 +109,10 @@ pub(super) struct Known {
 }
 
 impl Known {
-    /// Remembers that life.
+    /// Remembers the peer's incarnation, unless it is stale.
     ///
     /// # Errors
-    /// The known incarnation, if this one is lower, or the same but of another process.
+    /// The known incarnation, if the peer's is lower, or equal but from another process.
     pub(super) fn admit(&mut self, face: &Face) -> Result<(), u64> {
         let id = &face.member.id;
         if let Some((incarnation, boot)) = self.lives.get_mut(&id.name) {

@@ -1,5 +1,5 @@
-//! Simulates two ends that dial each other at any time, over connections that deliver in any order. At the end, both always
-//! agree on one link or none.
+//! Simulates two ends that dial each other at any time, with any interleaving of their connections.
+//! In the end both always agree on one link, or on none.
 
 use std::collections::VecDeque;
 
@@ -46,7 +46,8 @@ fn only_so_many_names_are_known() {
     assert_eq!(known.admit(&face("n0@h", 1, 1)), Ok(()), "forgotten");
 }
 
-/// A message on one connection. The number of the connection is the name of its link. `Hi` stands for ractor's own handshake.
+/// A message on one connection. The connection's index is the id of its link. `Hi` stands for
+/// ractor's own handshake.
 #[derive(Clone, Copy, Debug)]
 enum Msg {
     Proof,
@@ -70,15 +71,15 @@ struct Entry {
 struct End {
     entry: Option<Entry>,
     serial: u64,
-    /// By connection: `begun` has the serial when this end began its attempt, and `told` the link that this end, as the
-    /// acceptor, said that it has.
+    /// By connection: `begun` is the serial at which this end began its attempt, and `told` is the
+    /// existing link that it reported as the acceptor.
     begun: HashMap<u64, u64>,
     told: HashMap<u64, Option<u64>>,
 }
 
 struct Sim {
     ends: [End; 2],
-    /// For each connection and direction (towards end 0 or 1): the messages under way.
+    /// The messages in flight, for each connection and direction (towards end 0 or 1).
     wires: Vec<[VecDeque<Msg>; 2]>,
     seed: u64,
 }
@@ -186,7 +187,8 @@ impl Sim {
         }
     }
 
-    /// Delivers messages until none is under way. In between, ends dial, and lose a link that the other end still has.
+    /// Delivers messages until none is in flight. In between, an end may dial, or lose a link that
+    /// the other end still has.
     fn run(&mut self, mut dials: usize, mut losses: usize) {
         loop {
             let mut ready = Vec::new();
@@ -204,7 +206,7 @@ impl Sim {
                 0 if dials > 0 => {
                     dials -= 1;
                     let end = self.random(2);
-                    // An end does not dial while its link is up, as in the program.
+                    // As in the real code, an end does not dial while its link is up.
                     if !self.existing(end, 0).is_some_and(|existing| existing.up) {
                         self.dial(end);
                     }
@@ -282,7 +284,7 @@ fn a_link_that_only_the_acceptor_still_has_is_replaced() {
             let mut sim = sim(1);
             sim.dial(initiator);
             sim.run(0, 0);
-            // The dialler has lost the link, and the other end never hears of that.
+            // The dialler has lost the link, and the other end never finds out.
             sim.ends[dialler].entry = None;
             sim.dial(dialler);
             sim.run(0, 0);

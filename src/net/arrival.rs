@@ -1,13 +1,14 @@
-//! Frames that arrived and are not handled yet.
+//! Receive-side backpressure: accounts for frames that have arrived and are not handled yet.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// What each frame counts beside its bytes, so that very short frames are limited, too.
+/// The overhead charged to each frame on top of its bytes, so that very short frames are limited,
+/// too.
 pub(super) const ARRIVED_COST: usize = 128;
 
-/// A frame that arrived. Its bytes count against its link until it is dropped. If a peer sends faster than this node
-/// handles frames, we stop reading from the peer.
+/// A received frame. Its bytes count against its link until it is dropped. If a peer sends faster
+/// than this node handles frames, we stop reading from the peer.
 pub(crate) struct Arrival {
     bytes: Vec<u8>,
     of_link: Arc<AtomicUsize>,
@@ -22,7 +23,7 @@ impl Arrival {
         }
     }
 
-    /// A frame of no link.
+    /// Creates a frame that belongs to no link.
     #[cfg(test)]
     pub(crate) fn of(bytes: Vec<u8>) -> Self {
         Self::new(bytes, &Arc::default())

@@ -1,14 +1,15 @@
-//! Asks another node a question, and brings the answer back.
+//! Proxies an admin request to another node, and streams the response back.
 //!
 //! ```text
-//!   initiator                                     acceptor
+//!   initiator                                       acceptor
 //!     the handshake, with Purpose::Ask
-//!     the question, in records; then an empty one ─────▶
-//!                                             ◀─────  an empty record now and then, while it is being carried out
-//!                                             ◀─────  the answer, in records; then the end of the stream
+//!     the request, in records; an empty one ─────▶
+//!                                           ◀─────  empty records as keepalives, while it runs
+//!                                           ◀─────  the response, in records; then EOF
 //! ```
-//! Each question has a connection of its own, so that a long answer delays no link. Neither side stores more of an answer than it has to:
-//! the initiator passes each record on before it reads the next one. Whoever understands the answer knows whether it is whole.
+//! Each request has its own connection, so that a long response delays no link. Neither side
+//! buffers more of a response than it must: the initiator forwards each record before it reads the
+//! next. Truncation is detected by whoever deserializes the response.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -31,27 +32,27 @@ use super::refusal::{Ended, Refusal};
 use crate::log::unlinked;
 use crate::protocol::types::NodeName;
 
-/// The longest question, in bytes: an import with the largest server, as text.
+/// The maximum size of a request, in bytes: enough for an import of the largest actor, as text.
 pub(crate) const QUESTION_MAX: usize = 24 << 20;
-/// How often a node says that it still works on an answer.
+/// The keepalive interval while a node executes a request.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
-/// After how much silence a node counts as lost.
+/// The idle timeout after which a silent node counts as lost.
 pub(crate) const SILENCE_MAX: Duration = match cfg!(test) {
     true => Duration::from_secs(3),
     false => Duration::from_secs(10),
 };
-/// How long the other side may take to send a question, or to read a record.
+/// The timeout for the other side to send a request, or to read a record.
 const PEER_MAX: Duration = SILENCE_MAX;
-/// How long a question waits for its place. Less than a handshake may take.
+/// How long a request waits for a permit. This is shorter than the handshake timeout.
 const PLACE_MAX: Duration = Duration::from_secs(2);
 
-/// Why a node has not answered.
+/// Why a proxied request got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AskError {
-    /// We have no link to it.
+    /// We have no link to the node.
     #[error("nothing was carried out: {0}")]
     NotLinked(String),
-    /// It cannot be reached, or it refuses us.
+    /// The node cannot be reached, or refuses us.
     #[error("nothing was carried out, {name} cannot be asked: {reason}")]
     Unreachable {
         /// The node.
@@ -59,30 +60,30 @@ pub(crate) enum AskError {
         /// What happened, and what to do.
         reason: DialError,
     },
-    /// It does not know this kind of question.
+    /// The node's release does not support proxied requests.
     #[error(
         "nothing was carried out: {0} runs a release that answers only the shells of its own machine; log in there, or upgrade it"
     )]
     OtherRelease(NodeName),
-    /// It takes no questions.
+    /// The node has no admin socket open.
     #[error(
         "nothing was carried out: {0} lets no shell in, since it starts or stops; if that lasts, its log says why"
     )]
     NoDoor(NodeName),
-    /// It answers too many others.
+    /// The node is at its concurrency limit.
     #[error("nothing was carried out: {0} answers too many shells at the moment; try again")]
     Busy(NodeName),
-    /// It had the question, and did not answer.
+    /// The node may have received the request, and did not respond.
     #[error(
         "no answer from {0}, the outcome is unknown: the node was lost, or the way to it; 'view' on another node tells more"
     )]
     Lost(NodeName),
 }
 
-/// The linked nodes that a user can mean by `name`.
+/// Returns the linked nodes that match `name`.
 ///
 /// # Errors
-/// Why there is no link, if this node looks for such a node in vain.
+/// The reason why there is no link, if dials to such a node are failing.
 pub(super) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
     let links = hub.links().into_iter();
     let links = links.filter(|link| link.stage() <= Stage::Up);
@@ -96,7 +97,8 @@ pub(super) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
     }
 }
 
-/// Asks a linked node, and writes its answer to `to`. If the answer breaks off, `to` gets only the beginning.
+/// Sends a request to a linked node, and streams its response to `to`. If the connection breaks,
+/// `to` gets a truncated response.
 pub(super) async fn ask<W: AsyncWrite + Unpin>(
     hub: &Hub,
     name: &NodeName,
@@ -114,13 +116,14 @@ pub(super) async fn ask<W: AsyncWrite + Unpin>(
     while let Ok(Ok(Some(part))) = timeout(SILENCE_MAX, channel.receive(PLAIN_MAX)).await {
         has_begun |= !part.is_empty();
         let Ok(Ok(())) = timeout(PEER_MAX, to.write_all(&part)).await else {
-            return Ok(()); // nobody reads the answer any more
+            return Ok(()); // nobody reads the response any more
         };
     }
     has_begun.then_some(()).ok_or_else(lost)
 }
 
-/// Connects to a linked node, and runs the initiator's handshake. The node has no question until that is done.
+/// Connects to a linked node, and runs the initiator's handshake. The request is not sent before
+/// that is done.
 async fn open(hub: &Hub, name: &NodeName) -> Result<Channel<TcpStream>, AskError> {
     let mut links = hub.links().into_iter();
     let link = links.find(|link| link.peer_id().name == *name && link.stage() <= Stage::Up);
@@ -155,7 +158,7 @@ async fn agree(hub: &Hub, name: &NodeName, addr: &str) -> Result<Channel<TcpStre
     };
     match agreed.await {
         Ok(()) => Ok(channel),
-        // A node that does not know the purpose calls our first message malformed.
+        // A node that does not know this purpose rejects our first message as malformed.
         Err(Ended::Refused(Refusal::Malformed | Refusal::NotKnown)) => {
             Err(AskError::OtherRelease(name.clone()))
         }
@@ -165,7 +168,8 @@ async fn agree(hub: &Hub, name: &NodeName, addr: &str) -> Result<Channel<TcpStre
     }
 }
 
-/// Takes a question from another node. The handshake ends when there is a place for it; the rest has a task of its own.
+/// Accepts a request from another node. The handshake completes once a permit is free, and the
+/// request then runs in its own task.
 pub(super) async fn answer(
     hub: &Hub,
     mut channel: Channel<TcpStream>,
@@ -187,14 +191,14 @@ pub(super) async fn answer(
     };
     handshake::ready(&mut channel).await?;
     tokio::spawn(async move {
-        // An asker that has gone needs no answer.
+        // A client that has disconnected needs no response.
         let _ = carry_out(&mut channel, &answerer).await;
         drop(place);
     });
     Ok(())
 }
 
-/// Waits a moment for a place at the answerer.
+/// Waits briefly for a permit of the answerer.
 async fn place(hub: &Hub) -> Result<(Arc<Answerer>, OwnedSemaphorePermit), Refusal> {
     let answerer = hub.answerer().ok_or(Refusal::NoDoor)?;
     let place = Arc::clone(&answerer.places).acquire_owned();
@@ -211,7 +215,7 @@ async fn carry_out(channel: &mut Channel<TcpStream>, answerer: &Answerer) -> io:
         tokio::select! {
             answer = &mut answer => break answer,
             () = sleep(SIGN_EVERY) => {
-                // If this fails, the asker has gone. What it asked for is carried out all the same.
+                // If this fails, the client has disconnected. Its request is executed anyway.
                 let _ = timeout(SIGN_EVERY, channel.send(&[])).await;
             }
         }

@@ -1,4 +1,4 @@
-//! Questions between nodes, of which one end misbehaves. It has the cookie.
+//! Proxied requests between nodes, where one end has the cookie but misbehaves.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -15,7 +15,7 @@ use super::{handshake::Purpose, *};
 
 const PLACES: usize = 2;
 
-/// Answers each question with itself, and counts them.
+/// Echoes each request, and counts the requests.
 fn echo(net: &Net, asked: &Arc<AtomicUsize>) -> Arc<Answerer> {
     let asked = Arc::clone(asked);
     let answerer = Arc::new(Answerer {
@@ -29,7 +29,7 @@ fn echo(net: &Net, asked: &Arc<AtomicUsize>) -> Arc<Answerer> {
     answerer
 }
 
-/// Runs the handshake of a node that asks.
+/// Runs the initiator's handshake for a proxied request.
 async fn asking(net: &Net) -> Result<Channel<TcpStream>, Ended> {
     let (mut channel, binding) = encrypted(net).await;
     let (cookie, us) = (cookie(), mallory(5, 1));
@@ -47,19 +47,19 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
     let answerer = echo(&net, &asked);
     let places = || answerer.places.available_permits();
 
-    // Bytes that are not encrypted, with a length that never comes.
+    // Unencrypted bytes, with a length prefix that is never satisfied.
     let mut channel = asking(&net).await.unwrap();
     channel.io.write_all(&[0xff; 300]).await.unwrap();
     channel.io.shutdown().await.unwrap();
     assert!(is_closed(&mut channel.io).await);
 
-    // A record that nobody expects, since one before it is missing.
+    // A record that is out of sequence, since the one before it is missing.
     let mut channel = asking(&net).await.unwrap();
     channel.sealer.skip();
     channel.send(b"x").await.unwrap();
     assert!(is_closed(&mut channel.io).await);
 
-    // A question without an end: no more than the longest question is read.
+    // An endless request: the node reads no more than the maximum size.
     let mut channel = asking(&net).await.unwrap();
     let endless = async {
         let mut sent = 0;
@@ -69,18 +69,18 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
         sent
     };
     let sent = timeout(LIMIT, endless).await.expect("the node hangs up");
-    // What is under way on the connection was not read.
+    // The excess was still in the socket buffers, and was not read.
     assert!(
         sent > QUESTION_MAX && sent < QUESTION_MAX + (32 << 20),
         "{sent}"
     );
 
-    // One that breaks off.
+    // A truncated request.
     let mut channel = asking(&net).await.unwrap();
     channel.send(b"x").await.unwrap();
     drop(channel);
 
-    // Some say nothing, and have all places.
+    // Silent clients take all permits.
     until("all places are free", || places() == PLACES).await;
     let mut silent = Vec::new();
     for _ in 0..PLACES {
@@ -88,7 +88,7 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
     }
     until("the silent ones are given up", || places() == PLACES).await;
 
-    // While there is no place, others are told so.
+    // While no permit is free, other clients are refused as busy.
     let all = answerer.places.acquire_many(PLACES as u32).await.unwrap();
     let refused = asking(&net).await;
     assert!(matches!(refused, Err(Ended::Refused(Refusal::Busy))));
@@ -103,26 +103,26 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
     net.stop().await;
 }
 
-/// How a node treats a question.
+/// How a fake node treats a request.
 #[derive(Clone, Copy, Debug)]
 enum Treats {
-    /// As an older release: it does not know what is wanted.
+    /// Like an older release, it does not know the purpose.
     Unknown,
-    /// Hangs up before it is ready.
+    /// Refuses just before it would be ready.
     Refuses,
-    /// Ends when it has the question.
+    /// Disconnects after it has received the request.
     Dies,
-    /// Says nothing more, as if its machine were gone.
+    /// Falls silent, as if its machine were gone.
     Vanishes,
-    /// Sends what is not encrypted.
+    /// Sends unencrypted bytes.
     Garbles,
-    /// Ends in the middle of its answer.
+    /// Disconnects in the middle of its response.
     BreaksOff,
-    /// Answers after a while, later than it would be given up without a sign.
+    /// Sends keepalives, and responds after more than the idle timeout.
     Waits,
 }
 
-/// Accepts one connection, and treats its question so.
+/// Accepts one connection, and treats its request as `how` says.
 async fn treat(listener: &TcpListener, us: &handshake::Face, how: Treats) -> Result<(), Ended> {
     let (mut stream, _) = listener.accept().await?;
     let mut mark = [0; MARK.len()];
@@ -190,7 +190,7 @@ async fn a_node_that_does_not_answer_leaves_the_outcome_open_only_if_it_had_the_
         let mut heard = Vec::new();
         let question = vec![7; 200_000];
         let asked = net.ask(name, &question, &mut heard);
-        // How the treatment ends is its own matter.
+        // The result on the fake node's side does not matter.
         let (asked, _) = tokio::join!(asked, treat(&listener, &face, how));
         let told = asked.err().map(|error| error.to_string());
         let told = told.unwrap_or_default();

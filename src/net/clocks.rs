@@ -1,12 +1,14 @@
-//! Compares the wall clocks of linked nodes, and tells the log which differ. Timers of servers follow the wall clocks, so somebody has to
-//! set them; nothing else needs them to agree.
+//! Detects clock skew between linked nodes, and logs it. Actors' timers follow the wall clocks, so
+//! an operator has to correct the skew. Nothing else needs the clocks to agree.
 //!
 //! ```text
-//!   a ── my clock shows 12:00 ────────────────────────▶ b, whose clock shows 11:00: a is ahead, and b says so in its log
-//!   a ◀── mine showed 11:00 when yours showed 12:00 ─── b                           and so does a
+//!   a ── my clock shows 12:00 ──────────────────────▶ b, at 11:00: logs that a is ahead
+//!   a ◀── mine showed 11:00 when yours showed 12:00 ─ b
+//!   a logs that b is behind
 //! ```
-//! A message only takes time. So a clock that shows more than ours when its message arrives is certainly ahead, however long the message
-//! was on its way. If it shows less, we wait for the peer to say so, since it hears of ours. An empty message asks for the peer's time.
+//! Latency can only make the sender's clock look earlier. So if a timestamp is later than our clock
+//! when it arrives, the sender is certainly ahead. If it is earlier, we wait for the peer to report
+//! the skew, which it sees in our timestamps. An empty message requests the peer's time.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,14 +18,15 @@ use crate::log;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
-/// The least difference that is told, in milliseconds.
+/// The smallest skew that is logged, in milliseconds.
 const LEAST_MS: u64 = 1_000;
-/// A difference counts as smaller after so many messages in a row: each of them may have been late.
+/// Hysteresis: the skew counts as reduced only after this many messages in a row, since any of them
+/// may have been delayed.
 const SMALLER: u32 = 3;
-/// The most peers whose differences are remembered. With more, all may be told once more.
+/// How many peers have their skew remembered. Beyond that, all skews may be logged again.
 const PEERS_MAX: usize = 4_096;
 
-/// What one clock shows when another one is read, in milliseconds since 1970.
+/// A clock message: simultaneous readings of two clocks, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Times {
     /// The sender's clock.
@@ -33,7 +36,7 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Reads a message; none if it is invalid.
+    /// Parses a message. None if it is invalid.
     pub(super) fn read(message: &[u8]) -> Option<Self> {
         let (sender, receiver) = message.split_first_chunk()?;
         let receiver = u64::from_be_bytes(receiver.try_into().ok()?);
@@ -43,7 +46,7 @@ impl Times {
         })
     }
 
-    /// The message with our time.
+    /// Builds the message with our time.
     pub(super) fn ours(now: u64) -> Vec<u8> {
         let times = Self {
             sender: now,
@@ -58,7 +61,7 @@ impl Times {
     }
 }
 
-/// The differences that the log has.
+/// The skews that have been logged, by peer.
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
     told: Mutex<HashMap<NodeName, Told>>,
@@ -68,11 +71,11 @@ pub(super) struct Clocks {
 struct Told {
     /// By how many milliseconds the peer is ahead of us; 0 if that is less than [`LEAST_MS`].
     ahead: i64,
-    /// How many messages in a row have shown less.
+    /// How many messages in a row have shown a smaller skew.
     smaller: u32,
 }
 
-/// What a message of a peer changes.
+/// A change of a peer's skew that should be logged.
 #[derive(Debug, PartialEq, Eq)]
 struct News {
     ahead: i64,
@@ -81,7 +84,8 @@ struct News {
 }
 
 impl Clocks {
-    /// Compares the times of a message with our clock, and logs what has changed. Returns the answer, if the peer must know.
+    /// Compares a message's timestamps with our clock, and logs a changed skew. Returns the reply,
+    /// if the peer must learn of the change.
     pub(super) fn hear(
         &self,
         node: &NodeName,
@@ -132,7 +136,8 @@ impl Clocks {
                 return None;
             }
         }
-        // A message takes time. So a peer that seems behind may not be; if it is, it hears of our clock, and answers.
+        // Because of latency, a peer that seems behind may not be. If it is, it sees that in our
+        // timestamps, and replies.
         let ahead = match times.receiver {
             Some(_) => ahead,
             None => ahead.max(0),
@@ -156,10 +161,10 @@ mod tests {
     const HOUR: u64 = 3_600_000;
     const NOON: u64 = 1_797_854_400_000;
 
-    /// Two nodes that hear each other's times.
+    /// Two nodes that exchange clock messages.
     struct Pair {
         clocks: [Clocks; 2],
-        /// What the clock of each shows at noon.
+        /// What each node's clock shows at noon.
         noon: [u64; 2],
     }
 
@@ -169,7 +174,8 @@ mod tests {
             Self { clocks, noon }
         }
 
-        /// A node tells the other one its time, with a message that takes so long. Returns what each adds to its log.
+        /// One node sends its time to the other, with that latency. Returns the skew that each of
+        /// them logs.
         fn tells(&self, from: usize, takes: u64) -> [Option<i64>; 2] {
             let peer = NodeName::new("peer@host");
             let times = Times {

@@ -12,7 +12,7 @@ use crate::config::PORTS;
 /// The configuration of the network layer.
 #[derive(Clone, Debug)]
 pub(crate) struct NetConfig {
-    /// Where to listen; loopback and a port of `ports` if not given.
+    /// The address to listen on. The default is loopback, with one of `ports`.
     pub(crate) listen: Option<SocketAddr>,
     /// The ports to choose from.
     pub(crate) ports: RangeInclusive<u16>,
@@ -23,11 +23,12 @@ pub(crate) struct NetConfig {
     pub(crate) avoid: Vec<u16>,
     /// The shared secret.
     pub(crate) cookie: Cookie,
-    /// How long a dial may take until its link is up.
+    /// The timeout of a dial, until its link is up.
     pub(crate) dial_timeout: Duration,
-    /// After how much silence of a peer another way to it is looked for. Peers that are well say something much more often.
+    /// How long a peer may be silent before we look for another path to it. Healthy peers send much
+    /// more often.
     pub(crate) silence: Duration,
-    /// The nodes that a test has cut off from each other.
+    /// The network partitions that a test has injected.
     pub(crate) cuts: Option<Arc<Cuts>>,
 }
 

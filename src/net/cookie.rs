@@ -1,10 +1,12 @@
-//! The shared secret: its file, and the proofs made with it.
+//! The cluster's shared secret: its file, its rotation, and the HMAC proofs that authenticate
+//! nodes.
 //!
-//! The file has one secret per line, and usually only one. It has two while the old secret is replaced, node by node. A
-//! proof has a keyed hash for each secret. A node accepts the proof if it has one of these secrets.
+//! The file has one secret per line, usually only one. It has two during a rotation, while the old
+//! secret is replaced node by node. A proof has one HMAC for each secret. A node accepts the proof
+//! if it has one of these secrets.
 //!
-//! People save this file with editors, which may add a byte-order mark or a final Ctrl-Z, or write UTF-16. None of that belongs to the
-//! secret.
+//! Editors may add a byte-order mark or a final Ctrl-Z, or save the file as UTF-16. None of that
+//! changes the secret.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -21,22 +23,24 @@ use crate::error::StartError;
 
 /// The default file, in the home directory.
 const FILE: &str = ".statekeeper.cookie";
-/// Bytes of randomness in a cookie that we make.
+/// The number of random bytes in a generated cookie.
 const RANDOM_BYTES: usize = 32;
-/// The longest cookie file that is read.
+/// The maximum size of a cookie file.
 const FILE_MAX: u64 = 4096;
-/// The shortest secret. Everybody whom we dial gets a proof, and could guess a shorter secret from it.
+/// The minimum length of a secret. Anyone whom we dial gets a proof, and could brute-force a
+/// shorter secret offline.
 const SECRET_MIN: usize = 32;
-/// The most secrets at a time.
+/// The maximum number of secrets in the file.
 const SECRETS_MAX: usize = 4;
-/// How long a keyed hash is.
+/// The length of an HMAC.
 const HASH_BYTES: usize = 32;
 
 /// The shared secrets of a cluster, at least one. Never printed.
 #[derive(Clone)]
 pub(crate) struct Cookie(Vec<Vec<u8>>);
 
-/// The cookie for one encrypted connection: all proofs cover its [`Binding`]. The handshake between nodes uses only this type.
+/// The cookie with channel binding: all proofs cover the [`Binding`] of one encrypted connection.
+/// The handshake between nodes uses only this type.
 #[derive(Debug)]
 pub(crate) struct BoundCookie<'a> {
     cookie: &'a Cookie,
@@ -56,7 +60,7 @@ impl Cookie {
         Self(vec![secret.to_vec()])
     }
 
-    /// Reads the given file. Without one, reads the default file, which the first start makes.
+    /// Reads the given file. Without one, reads the default file, which the first start creates.
     ///
     /// # Errors
     /// [`StartError::Cookie`]: missing, empty, too long, or readable by others.
@@ -77,10 +81,11 @@ impl Cookie {
         }
     }
 
-    /// Reads or makes the default file. Two nodes that start at once must agree, and a crash must not leave an empty file.
+    /// Reads or atomically creates the default file. Two nodes that start at once must agree, and a
+    /// crash must not leave an empty file.
     ///
-    /// So we write the secret to a draft first, and link the draft to the right name. `link` never replaces a file: the
-    /// second node reads what the first one linked.
+    /// So we write the secret to a temporary file, and hard-link that to the final name. `link`
+    /// never replaces a file: the second node reads what the first one linked.
     fn read_or_create(path: &Path) -> Result<Self, StartError> {
         match fs::symlink_metadata(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -105,7 +110,7 @@ impl Cookie {
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
                 done => done,
             });
-        // The draft is not needed any more, whatever happened. It need not exist.
+        // Remove the temporary file in any case. It may not exist.
         let _ = fs::remove_file(&draft);
         written.map_err(|e| {
             failed(
@@ -132,7 +137,7 @@ impl Cookie {
             };
             failed(path, format!("cannot be read: {e}; {remedy}"))
         };
-        // We look before we open: a pipe would keep us waiting for a writer.
+        // Check the file type before opening: opening a pipe would block until it has a writer.
         if !fs::metadata(path).map_err(unreadable)?.is_file() {
             return Err(failed(
                 path,
@@ -159,13 +164,14 @@ impl Cookie {
             .map_err(|flaw| failed(path, flaw.remedy(path)))
     }
 
-    /// Whether this is one of the secrets. Only for what an operator has written: the time that it takes tells of them.
+    /// Whether this is one of the secrets. The comparison is not constant-time, so use it only on
+    /// an operator's input.
     #[cfg(feature = "erlang")]
     pub(super) fn has(&self, secret: &[u8]) -> bool {
         self.0.iter().any(|own| own == secret)
     }
 
-    /// The cookie for the connection with that binding.
+    /// Binds the cookie to one connection.
     pub(super) fn on(&self, binding: Binding) -> BoundCookie<'_> {
         BoundCookie {
             cookie: self,
@@ -173,8 +179,8 @@ impl Cookie {
         }
     }
 
-    /// Returns `body` with a proof that is valid for one use only: it covers `purpose`, which names the use, and
-    /// `context`, the messages before this one.
+    /// Appends a proof to `body`. For domain separation, the proof also covers `purpose`, which
+    /// names its use, and `context`, the preceding messages.
     pub(crate) fn sign(&self, purpose: &str, context: &[u8], body: &[u8]) -> Vec<u8> {
         let mut signed = body.to_vec();
         for secret in &self.0 {
@@ -185,7 +191,7 @@ impl Cookie {
         signed
     }
 
-    /// Returns the body that was signed, if one of our secrets made the proof.
+    /// Verifies a proof, and returns the signed body if one of our secrets made it.
     pub(crate) fn open<'a>(
         &self,
         purpose: &str,
@@ -230,18 +236,18 @@ impl BoundCookie<'_> {
     }
 }
 
-/// The secrets in a file.
+/// Parses the secrets in a file.
 fn secrets(file: &[u8]) -> Result<Vec<Vec<u8>>, Flaw> {
     let text = utf16(file).map_or_else(|| file.to_vec(), String::into_bytes);
     let lines = text.split(|byte| matches!(byte, b'\n' | b'\r'));
     checked(lines.map(without_marks)).or_else(|flaw| {
-        // Random bytes can look like marks. Then the lines are secrets as they are.
+        // A random secret can look as if it had an editor's marks. Then use the lines verbatim.
         let lines = file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
         checked(lines).map_err(|_| flaw)
     })
 }
 
-/// The text, if a mark says that it is written in UTF-16.
+/// Decodes the file, if its byte-order mark says UTF-16.
 fn utf16(file: &[u8]) -> Option<String> {
     let (mark, text) = file.split_first_chunk()?;
     let unit = match mark {
@@ -254,14 +260,14 @@ fn utf16(file: &[u8]) -> Option<String> {
     String::from_utf16(&units).ok().filter(|_| rest.is_empty())
 }
 
-/// The line without the byte-order mark and the Ctrl-Z of an editor.
+/// Strips an editor's byte-order mark and Ctrl-Z from a line.
 fn without_marks(line: &[u8]) -> &[u8] {
     let line = line.trim_ascii();
     let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
     line.strip_suffix(b"\x1a").unwrap_or(line).trim_ascii()
 }
 
-/// The lines that are secrets, or what is wrong with them.
+/// Validates the non-empty lines as secrets.
 fn checked<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>>, Flaw> {
     let secrets = lines.filter(|line| !line.is_empty());
     let secrets: Vec<Vec<u8>> = secrets.map(<[u8]>::to_vec).collect();
@@ -277,11 +283,11 @@ fn checked<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>>, Fl
     Ok(secrets)
 }
 
-/// Why a file is no cookie.
+/// Why a file is not a valid cookie.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flaw {
     Empty,
-    /// Somebody could guess one.
+    /// A secret is short enough to be guessed.
     Short,
     Many,
 }
@@ -299,7 +305,8 @@ impl Flaw {
     }
 }
 
-/// How to make a good cookie. A start does that for the default file only, and only where there is none.
+/// Returns the advice on how to generate a good cookie. A node does that by itself only for the
+/// default file, and only if it is missing.
 fn making(path: &Path) -> String {
     let file = path.display();
     let folder = path
@@ -315,7 +322,8 @@ fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
-/// What a keyed hash covers: the parts, each after its length, so that different lists of parts never look the same.
+/// Builds the input of an HMAC. Each piece has a length prefix, so that different lists of pieces
+/// never give the same bytes.
 fn joined(parts: &[&[u8]]) -> Vec<u8> {
     let with_length = |part: &&[u8]| [&(part.len() as u64).to_be_bytes(), *part].concat();
     parts.iter().flat_map(with_length).collect()
@@ -470,7 +478,7 @@ mod tests {
         ] {
             assert_eq!(secrets(&file), Ok(vec![secret.clone().into()]), "{file:?}");
         }
-        // Only the mark makes this one long enough.
+        // This secret is long enough only with the byte-order mark.
         let short = format!("\u{feff}{}", "s".repeat(SECRET_MIN - 1));
         assert_eq!(secrets(short.as_bytes()), Ok(vec![short.into_bytes()]));
         let random: Vec<u8> = (0x80..0xa0).chain([0xff, 0xfe, 0x1b]).collect();

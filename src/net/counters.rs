@@ -1,4 +1,4 @@
-//! What the network layer counts: refusals by reason, bad frames, links.
+//! The metrics of the network layer: refusals by reason, bad frames, and links.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -9,23 +9,23 @@ macro_rules! counters {
         pub struct Counters { $($(#[doc = $doc])+ pub $name: u64,)+ }
 
         impl Counters {
-            /// Each count with its name.
+            /// Returns the name and the value of each counter.
             pub fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 [$((stringify!($name), self.$name),)+].into_iter()
             }
 
-            /// The name of each count, and what it counts.
+            /// Returns the name and the description of each counter.
             pub fn described() -> impl Iterator<Item = (&'static str, &'static str)> {
                 [$((stringify!($name), concat!($($doc),+).trim_ascii()),)+].into_iter()
             }
         }
 
-        /// The running counts.
+        /// The live counters.
         #[derive(Debug, Default)]
         pub(crate) struct Tally { $($(#[doc = $doc])+ pub(crate) $name: AtomicU64,)+ }
 
         impl Tally {
-            /// Reads all counts, one after the other.
+            /// Reads the counters one by one, not as an atomic snapshot.
             pub(crate) fn read(&self) -> Counters {
                 Counters { $($name: self.$name.load(Relaxed),)+ }
             }
@@ -36,19 +36,19 @@ macro_rules! counters {
 counters! {
     /// Connections that our listener accepted.
     accepted,
-    /// Connections closed in their handshake, because too many newer ones came.
+    /// Connections closed during their handshake, to make room for newer ones.
     crowded,
     /// Connections that ended or stayed silent before their handshake was complete.
     unfinished,
     /// Connections that do not speak this protocol.
     not_a_node,
-    /// Handshakes refused, by either side: other cookie.
+    /// Handshakes refused, by either side: different cookie.
     refused_cookie,
-    /// Handshakes refused, by either side: releases that do not understand each other.
+    /// Handshakes refused, by either side: incompatible releases.
     refused_version,
     /// Handshakes refused, by either side: not the expected name, the node itself, or a name that is in use.
     refused_name,
-    /// Handshakes refused, by either side: a life of the node that is over.
+    /// Handshakes refused, by either side: a stale incarnation of the node.
     refused_stale,
     /// Handshakes given up because the two are already connected, or one is not ready.
     refused_duplicate,
@@ -58,16 +58,17 @@ counters! {
     links_down,
     /// Frames longer than the limit; each ended its link.
     oversized,
-    /// Frames that are empty or cannot be decoded; each ended its link, or was dropped from the defect on.
+    /// Frames that are empty or cannot be decoded; each ended its link, or was dropped from the
+    /// first invalid byte on.
     malformed,
-    /// Messages that could be read, but break a rule of the protocol, so that no node of ours sends them; each was
-    /// dropped.
+    /// Messages that were decoded, but break a protocol rule, so no correct node sends them; each
+    /// was dropped.
     implausible,
-    /// Always 0: frames of no link cannot arrive any more.
+    /// Always 0: frames can no longer arrive outside a link.
     unknown_link,
-    /// Always 0: there is no other port any more than the one that accepts links.
+    /// Always 0: the port that accepts links is now the only one.
     strangers,
-    /// Links ended because the peer does not read what waits for it.
+    /// Links ended because the peer did not read, and its send queue was full.
     congested,
 }
 

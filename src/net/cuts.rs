@@ -1,19 +1,19 @@
-//! Cuts links on purpose, for tests that run several nodes in one process.
+//! Fault injection: simulates network partitions for tests that run several nodes in one process.
 //!
-//! It looks like a network that loses everything: what a node sends does not arrive, and whoever dials gets no answer. When the cut is
-//! healed, the connections go on where they were, as TCP does.
+//! A partition behaves like a network that drops every packet: nothing arrives, and a dial gets no
+//! answer. When the partition heals, connections resume where they were, as with TCP.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use tokio::sync::watch;
 
-/// The pairs of addresses that do not reach each other. Each node has the address on which it listens.
+/// The pairs of nodes that cannot reach each other. A node is identified by its listening address.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts(watch::Sender<BTreeSet<[SocketAddr; 2]>>);
 
 impl Cuts {
-    /// Cuts two nodes off from each other, or heals that.
+    /// Partitions two nodes from each other, or heals that partition.
     pub(crate) fn set(&self, one: SocketAddr, other: SocketAddr, is_cut: bool) {
         self.0.send_modify(|cuts| {
             match is_cut {
@@ -23,27 +23,27 @@ impl Cuts {
         });
     }
 
-    /// Heals all cuts.
+    /// Heals all partitions.
     pub(crate) fn heal(&self) {
         self.0.send_modify(BTreeSet::clear);
     }
 
-    /// Waits while the two are cut off from each other.
+    /// Waits while the two nodes are partitioned.
     pub(super) async fn healed(&self, one: SocketAddr, other: SocketAddr) {
-        // This fails only without a sender, and we have it.
+        // This fails only if the sender is dropped, and we own it.
         let mut cuts = self.0.subscribe();
         let _ = cuts.wait_for(|cuts| !is_cut(cuts, one, &[other])).await;
     }
 
-    /// Waits until a node is cut off from one of these.
+    /// Waits until `one` is partitioned from any of `others`.
     pub(super) async fn cut(&self, one: SocketAddr, others: &[SocketAddr]) {
-        // This fails only without a sender, and we have it.
+        // This fails only if the sender is dropped, and we own it.
         let mut cuts = self.0.subscribe();
         let _ = cuts.wait_for(|cuts| is_cut(cuts, one, others)).await;
     }
 }
 
-/// Whether a node is cut off from one of these.
+/// Whether `one` is partitioned from any of `others`.
 fn is_cut(cuts: &BTreeSet<[SocketAddr; 2]>, one: SocketAddr, others: &[SocketAddr]) -> bool {
     others.iter().any(|other| cuts.contains(&pair(one, *other)))
 }

@@ -1,10 +1,12 @@
-//! Reaches a node through a third one, if the direct way is broken.
+//! Relays a connection through a third node when the direct path is broken, as in a partial network
+//! partition.
 //!
 //! ```text
-//!   this node ── Pass{target} ──▶ a node that hears both ── connects ──▶ target
-//!   this node ◀────────────── bytes, both ways ────────────────────────▶ target
+//!   this node ── RelayTo(target) ──▶ relay, which hears both ── connects ──▶ target
+//!   this node ◀──────────────── bytes, both ways ──────────────────────────▶ target
 //! ```
-//! The two ends then do their ordinary handshake through that connection, so the third node can read nothing of what follows.
+//! The two ends then run their ordinary handshake through that connection. So encryption is end to
+//! end, and the relay can read nothing of what follows.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,12 +26,14 @@ use super::refusal::{Ended, Refusal};
 use crate::log;
 use crate::protocol::types::NodeName;
 
-/// How long a third node may take to connect.
+/// The timeout for a relay to connect.
 const PASS_MAX: Duration = Duration::from_millis(500);
 
-/// Finds another way to a node than the one that `addr` leads to, with the help of the first node that hears it. None if nobody does.
+/// Finds a path to `target` other than `addr`, through the first peer that hears the target. None
+/// if no peer does.
 ///
-/// The helper also says where it reaches the node. If that is news, we go there ourselves.
+/// The relay also reports the address at which it reaches the target. If that address is new to us,
+/// we try it directly first.
 pub(super) async fn through_another(
     hub: &Hub,
     target: &NodeName,
@@ -57,9 +61,10 @@ pub(super) async fn through_another(
     None
 }
 
-/// Tries the address at which another node reaches the one that names `addr`, unless we know it already.
+/// Tries the address at which a relay reaches the peer that advertises `addr`, unless we know that
+/// address already.
 async fn try_there(hub: &Hub, addr: &str, at: Option<SocketAddr>) -> Option<TcpStream> {
-    // The loopback address of another machine is not ours.
+    // Another machine's loopback address is useless here.
     let at = at.filter(|at| !at.ip().is_loopback() && hub.seen.at(addr) != Some(*at))?;
     let direct = timeout(PASS_MAX, reach::connect(hub, at)).await.ok()?;
     hub.seen.note(addr, at);
@@ -83,7 +88,8 @@ async fn through(
     Ok((channel.io, at))
 }
 
-/// Passes a connection on to another node, if this one hears it. `stream` has brought the request.
+/// Serves as the relay: forwards a connection to `target`, if this node hears it directly. `stream`
+/// is the connection that brought the request.
 pub(super) async fn pass(
     hub: &Arc<Hub>,
     mut stream: Channel<TcpStream>,
@@ -116,10 +122,10 @@ pub(super) async fn pass(
         let mut here = stream.io;
         let ends = [from, Arc::clone(&onward.peer.member.addr)];
         tokio::select! {
-            // When one of the two ends it, both hear of that.
+            // When one end closes the connection, the other end sees that, too.
             _ = copy_bidirectional(&mut here, &mut there) => {}
             () = hub.is_cut(&ends) => {}
-            // If this node is lost for a while, it never hears of their ends.
+            // If this node is cut off for a while, it never sees the two connections close.
             () = onward.reaches(Stage::Lost) => {}
             () = hub.stops() => {}
         }

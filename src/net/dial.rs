@@ -1,4 +1,4 @@
-//! Makes links: the initiator's side, from the address to `LinkUp`.
+//! Dials outbound connections: the initiator's side, from an address to `LinkUp`.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -26,32 +26,33 @@ use crate::protocol::types::{Member, NodeName};
 use crate::sync::lock;
 use crate::wire::TooFarApart;
 
-/// The most dials at a time.
+/// The limit on concurrent dials.
 const DIALS_MAX: usize = 256;
 
-/// The result of a dial; None while the dial is under way.
+/// The result of a dial. None while the dial is in progress.
 type Outcome = Option<Result<Member, DialError>>;
 
 /// The target of a dial: the expected name, and the address.
 type Target = (Option<String>, String);
 
-/// The dials under way.
+/// The dials in progress.
 #[derive(Default)]
 pub(super) struct Dials(Mutex<HashMap<Target, watch::Receiver<Outcome>>>);
 
-/// Why a dial made no link. A link that works at both ends stays as it was.
+/// Why a dial failed. An existing link that works at both ends is not affected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DialError {
-    /// Nobody answers there, or not the dialled node, or one that does not fit this one.
+    /// Nothing answers there, or a different node does, or an incompatible one.
     #[error("{0}")]
     Unlinked(Reason),
-    /// One of the two refused the other's proof. A retry is of no use.
+    /// One side rejected the other's proof. Retrying does not help.
     #[error("{0}")]
     Cookie(Reason),
     /// The dialled node is this process.
     #[error("this is {0} itself; name another node")]
     Myself(NodeName),
-    /// The peer knows a later life of this node. Take an incarnation above the known one, then dial again.
+    /// The peer knows a later incarnation of this node. Take an incarnation above that one, and
+    /// dial again.
     #[error(
         "a later life of this node is known there (incarnation {known}): it has to go on as a new one"
     )]
@@ -59,7 +60,8 @@ pub(crate) enum DialError {
         /// The latest incarnation that the peer knows.
         known: u64,
     },
-    /// We know a later life of the peer, and have told it. Try again when the peer has taken a new incarnation.
+    /// We know a later incarnation of the peer, and have reported it to the peer. Retry when the
+    /// peer has taken a new incarnation.
     #[error(
         "{name} answers with an incarnation that is over ({known} is known): it takes a new one; try again"
     )]
@@ -90,7 +92,7 @@ impl DialError {
         }
     }
 
-    /// What an operator can see to; none if a retry may help by itself.
+    /// The reason that an operator can act on. None if a retry may succeed by itself.
     pub(super) fn reason(&self) -> Option<&Reason> {
         match self {
             Self::Unlinked(reason) | Self::Cookie(reason) => Some(reason),
@@ -103,7 +105,7 @@ impl DialError {
     }
 }
 
-/// Dials, or joins a dial to the same target that is under way.
+/// Dials, or joins a dial to the same target that is in progress.
 pub(super) async fn dial(
     hub: &Arc<Hub>,
     dials: &Arc<Dials>,
@@ -136,7 +138,8 @@ pub(super) async fn dial(
             None => {
                 let (done, outcome) = watch::channel(None);
                 under_way.insert(target.clone(), outcome.clone());
-                // The dial has its own task: a caller that gives up must not cancel the dial for the others.
+                // The dial runs in its own task: a caller that gives up must not cancel it for the
+                // others.
                 tokio::spawn(run(Arc::clone(hub), Arc::clone(dials), target, done));
                 outcome
             }
@@ -149,10 +152,11 @@ pub(super) async fn dial(
     }
 }
 
-/// Asks which node answers at `addr`, without making a link.
+/// Finds out which node answers at `addr`, without creating a link.
 pub(super) async fn identify(hub: &Arc<Hub>, addr: &str) -> Result<Member, DialError> {
     let ask = async {
-        // A later life of a node can claim an address, and is seen elsewhere: that proves nothing.
+        // Dial only `addr` itself. A later incarnation can advertise that address while it is seen
+        // elsewhere, which proves nothing.
         let socket = reach_there(hub, addr).await;
         let socket = socket.map_err(|why| DialError::new(why, addr))?;
         let (mut stream, binding) = encrypt(hub, addr, socket).await?;
@@ -189,7 +193,8 @@ async fn connect_and_agree(
     agree(hub, expect, addr, socket, purpose, None).await
 }
 
-/// Connects to a node: directly, or through another one if there is no direct way. Only a whole name is known to others.
+/// Connects to a node directly, or through a relay if there is no direct path. Relaying needs the
+/// node's full name.
 pub(super) async fn find_way(
     hub: &Hub,
     expect: Option<&str>,
@@ -207,7 +212,7 @@ pub(super) async fn find_way(
     };
     match reached {
         Ok(Ok(socket)) => Ok((socket, Purpose::Link)),
-        // The way works, but the process is gone.
+        // The path works, but the process is gone.
         Ok(Err(Why::NobodyListens)) => Err(failed(Why::NobodyListens)),
         Ok(Err(why)) => detour.await.ok_or_else(|| failed(why)),
         Err(_) => match detour.await {
@@ -217,8 +222,8 @@ pub(super) async fn find_way(
     }
 }
 
-/// Runs the initiator's handshake on a connection, and opens the link. `replaces` names the link that
-/// this one is to replace: the choice between two links ignores it.
+/// Runs the initiator's handshake on a connection, and opens the link. `replaces` is the id of a
+/// link that this one is to replace, and that the arbiter therefore ignores.
 pub(super) async fn agree(
     hub: &Arc<Hub>,
     expect: Option<&str>,
@@ -285,7 +290,7 @@ pub(super) async fn agree(
     };
     match went {
         Ok(()) => {}
-        // The peer prefers the link that it initiates itself.
+        // The peer prefers the link that it initiated itself.
         Err(Ended::Refused(Refusal::AlreadyConnected)) => {
             drop(pending);
             return other_link(hub, Some(peer.id.name.as_str()), addr).await;
@@ -316,7 +321,7 @@ async fn other_link(hub: &Arc<Hub>, expect: Option<&str>, addr: &str) -> Result<
     }
 }
 
-/// The error for a node that takes too long.
+/// Builds the error for a dial that has timed out.
 pub(super) fn timed_out(hub: &Hub, addr: &str) -> DialError {
     let timeout_ms = hub.config.dial_timeout.as_millis();
     let timeout_ms = u64::try_from(timeout_ms).unwrap_or(u64::MAX);
@@ -328,7 +333,7 @@ async fn tell(stream: &mut Channel<TcpStream>, refusal: Refusal) {
     let _ = handshake::refuse::<_, ()>(stream, refusal).await;
 }
 
-/// Encrypts a connection.
+/// Runs the Noise handshake on a connection.
 pub(super) async fn encrypt(
     hub: &Hub,
     addr: &str,

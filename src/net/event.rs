@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::arrival::Arrival;
 use crate::protocol::types::{Member, NodeId};
 
-/// What happens on the network.
+/// An event of the network layer.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// An authenticated link to this life of a node is ready.
+    /// An authenticated link to this incarnation of a node is ready.
     LinkUp(Member),
     /// The link ended. This follows each [`Event::LinkUp`] exactly once.
     LinkDown {
@@ -17,36 +17,40 @@ pub(crate) enum Event {
         /// Whether the peer's address refuses connections. Then its process is most likely gone.
         refused: bool,
     },
-    /// A frame from a linked peer. It comes after the peer's `LinkUp`, and never after its `LinkDown`. A small frame may overtake a
-    /// large one. The parts handle their frames when they are [due](Self::Due).
+    /// A frame from a linked peer. It comes after the peer's `LinkUp`, and never after its
+    /// `LinkDown`. A small frame may overtake a large one. The shards handle their frames when they
+    /// are [due](Self::Due).
     Frame {
-        /// The sender, as the handshake proved.
+        /// The sender, as authenticated by the handshake.
         from: NodeId,
-        /// The lane on which it came.
+        /// The lane on which the frame arrived.
         lane: usize,
         /// The content of the frame.
         bytes: Arrival,
     },
-    /// A part had to wait before it sent a frame that [asks](super::frames::Ties::asks). Now it may send the frame.
+    /// A shard that had to hold back an [ack-eliciting](super::frames::Ties::asks) frame may now
+    /// send it.
     MayAsk {
-        /// The part's lane.
+        /// The shard's lane.
         lane: usize,
     },
-    /// These parts must now handle the events that came before.
+    /// These shards must now handle the preceding events.
     Due {
         /// Their lanes, one bit each.
         lanes: u64,
-        /// Whether so little arrived that the receiver should handle it in this thread, before it wakes others.
+        /// Whether so few bytes arrived that the receiver should handle them inline, before it
+        /// wakes other threads.
         here: bool,
     },
-    /// The process of that life has ended, as its guardian reports.
+    /// A death notice: the guardian reports that the process of that incarnation has ended.
     Died(NodeId),
-    /// A proven peer knows a later life of our name, and refuses this one: go on with a greater incarnation.
+    /// An authenticated peer knows a later incarnation of our name, and refuses this one. Take a
+    /// greater incarnation.
     Stale {
-        /// The latest incarnation that it knows.
+        /// The latest incarnation that the peer knows.
         known: u64,
     },
 }
 
-/// Receives the events. Tasks call this, so it must not block.
+/// The callback for events. Async tasks call it, so it must not block.
 pub(crate) type Events = Arc<dyn Fn(Event) + Send + Sync>;

@@ -1,47 +1,50 @@
-//! The frames of a link. A record carries whole frames only, one after the other:
+//! The framing of a link. An encrypted record carries a sequence of complete frames:
 //!
 //! ```text
-//!   lane u8, form u8, length u16, so many bytes
+//!   lane u8, form u8, length u16, body
 //! ```
-//! What is larger than [`SMALL_MAX`] travels in pieces, so that other frames can come between them.
+//! A payload larger than [`SMALL_MAX`] is fragmented into *pieces*, so that other frames can be
+//! interleaved with them.
 
-/// The longest frame that a sender may send, and that a receiver puts together.
+/// The maximum payload that a sender may send, and that a receiver reassembles.
 pub(super) const PAYLOAD_MAX: usize = 16 * 1024 * 1024;
-/// The longest frame that travels in one piece.
+/// The largest payload that is not fragmented.
 pub(super) const SMALL_MAX: usize = 16 * 1024;
-/// The bytes before the body.
+/// The size of the frame header.
 pub(super) const HEAD_BYTES: usize = 4;
-/// The most lanes: each has one bit in a `u64`.
+/// The maximum number of lanes: each has one bit in a `u64`.
 pub(super) const LANES_MAX: usize = 64;
 
-/// How a part's frame relates to the frames of the other direction: see [`groups`](super::groups).
+/// The acknowledgement flags of a shard's frame. They drive the coalescing in
+/// [`groups`](super::groups).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Ties {
-    /// Whether the frame asks for an answer, by which the peer acknowledges it. Until the answer arrives, the sender does not
-    /// ask again on this lane.
+    /// Whether the frame is ack-eliciting: the peer must acknowledge it. Until the acknowledgement
+    /// arrives, the sender sends no further such frame on this lane.
     pub(crate) asks: bool,
-    /// Whether the frame answers such a frame of the peer.
+    /// Whether the frame acknowledges an ack-eliciting frame of the peer.
     pub(crate) answers: bool,
 }
 
 impl Ties {
-    /// The ties of a frame that answers, and asks nothing.
+    /// The flags of a frame that acknowledges, and needs no acknowledgement itself.
     pub(super) const ANSWERS: Self = Self {
         asks: false,
         answers: true,
     };
 }
 
-/// What the body of a frame is.
+/// The frame type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
-    /// All that was sent.
+    /// A complete payload.
     Whole(Ties),
-    /// A piece of something large. More follows on this lane.
+    /// A piece of a large payload. More follow on this lane.
     Piece,
     /// The last piece.
     Last(Ties),
-    /// The number of bytes of pieces that the receiver has read, so that as many more may come.
+    /// A flow control credit: the number of bytes of pieces that the receiver has read. The sender
+    /// may send that many more.
     Credit,
 }
 
@@ -86,7 +89,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Appends the frame to a record. Its body must fit in there.
+    /// Appends the frame to a record, which must have room for it.
     pub(super) fn write(self, record: &mut Vec<u8>) {
         let Self { lane, form, body } = self;
         debug_assert!(lane < LANES_MAX && body.len() <= usize::from(u16::MAX));
@@ -95,7 +98,7 @@ impl<'a> Frame<'a> {
         record.extend_from_slice(body);
     }
 
-    /// Takes the first frame from a record. None if no node sends such a record.
+    /// Parses and removes the first frame of a record. None if the record is malformed.
     pub(super) fn read(record: &mut &'a [u8]) -> Option<Self> {
         let (&[lane, form, high, low], rest) = record.split_first_chunk()?;
         let (body, rest) = rest.split_at_checked(u16::from_be_bytes([high, low]).into())?;

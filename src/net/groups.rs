@@ -1,17 +1,18 @@
-//! Decides which frames of the parts leave together. Every part has one frame in flight to a peer. If these frames and
-//! their answers left one by one, each would cost both nodes a packet and the wake-up of a thread, which is more than
-//! handling the frame costs.
+//! Coalescing: decides which frames of the shards leave together. Every shard has one frame in
+//! flight to a peer. If these frames and their acknowledgements left one by one, each would cost
+//! both nodes a packet and a thread wake-up, which is more than handling the frame costs.
 //!
 //! ```text
-//!   parts of this node              the peer's
+//!   our shards                      the peer's
 //!     0 ──┐                          ┌──▶ 0 ──┐
-//!     1 ──┼── one group in flight ───┼──▶ 1 ──┼── their answers, together ──▶ the next group
+//!     1 ──┼── one group in flight ───┼──▶ 1 ──┼── their acks, together ──▶ the next group
 //!     2 ──┘                          └──▶ 2 ──┘
 //! ```
-//! While a group is in flight, other parts wait before they send a frame that [asks](Ties::asks). When the last answer
-//! has arrived, we expect a frame from each part that was answered or that waited. The last of these parts to send, or
-//! to pass, writes the frames of all. Our answers leave when all parts have answered that the peer asked together. A
-//! lone frame waits for nobody.
+//! While a group is in flight, other shards hold back their [ack-eliciting](Ties::asks) frames.
+//! When the last acknowledgement has arrived, we expect a frame from each shard that was
+//! acknowledged or that waited. The last of these shards to send, or to pass, flushes the frames of
+//! all. Likewise, our acknowledgements leave when all shards that got a frame of the peer's group
+//! have acknowledged it. A lone frame is never delayed.
 
 use super::frames::Ties;
 
@@ -21,22 +22,23 @@ pub(super) type Lanes = u64;
 /// The groups of one link, in both directions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Groups {
-    /// Parts that have asked, but whose frame is not written yet.
+    /// Shards whose ack-eliciting frame is queued, but not written yet.
     asking: Lanes,
-    /// Parts whose frame is written, but not answered yet.
+    /// Shards whose frame is written, but not acknowledged yet.
     flying: Lanes,
-    /// Parts that wait until the group is answered.
+    /// Shards that wait until the group in flight is acknowledged.
     waiting: Lanes,
-    /// Parts that are about to send or to pass.
+    /// Shards that are about to send or to pass.
     expected: Lanes,
-    /// Parts that the peer has asked, and that have not answered yet.
+    /// Shards that owe the peer an acknowledgement.
     owed: Lanes,
 }
 
 impl Groups {
-    /// Whether a part may ask now. If not, it waits, and [`arrived`](Self::arrived) says when it may.
+    /// Whether a shard may send an ack-eliciting frame now. If not, it waits, and
+    /// [`arrived`](Self::arrived) reports when it may.
     pub(super) fn may_ask(&mut self, lane: usize) -> bool {
-        // The part's own frame does not count: the part has given it up.
+        // The shard's own frame does not count: the shard has given it up.
         let may = self.flying & !(1 << lane) == 0;
         if !may {
             self.waiting |= 1 << lane;
@@ -44,25 +46,26 @@ impl Groups {
         may
     }
 
-    /// Notes that a part sends a frame, or passes.
+    /// Records that a shard sends a frame, or passes.
     pub(super) fn sends(&mut self, lane: usize, ties: Ties) {
         self.asking |= u64::from(ties.asks) << lane;
         self.expected &= !(1 << lane);
         self.owed &= !(u64::from(ties.answers) << lane);
     }
 
-    /// Whether the frames can be written now, because no part is about to add another one.
+    /// Whether the frames can be written now, because no shard is about to add another one.
     pub(super) fn is_whole(&self) -> bool {
         self.expected | self.owed == 0
     }
 
-    /// Notes that all waiting frames are written. Then no part is expected any more.
+    /// Records that all queued frames are written. No shard is expected after that.
     pub(super) fn written(&mut self) {
         self.flying |= std::mem::take(&mut self.asking);
         (self.expected, self.owed) = (0, 0);
     }
 
-    /// Notes frames that arrived from the peer. Returns the parts that waited for others and may ask now.
+    /// Records frames that arrived from the peer. Returns the shards that waited for others, and
+    /// may send now.
     pub(super) fn arrived(&mut self, frames: impl Iterator<Item = (usize, Ties)>) -> Lanes {
         let mut answers = 0;
         for (lane, ties) in frames {
@@ -92,7 +95,7 @@ mod tests {
         answers: false,
     };
 
-    /// A group of these parts is in flight.
+    /// Returns a state with a group of these shards in flight.
     fn in_flight(lanes: &[usize]) -> Groups {
         let mut groups = Groups::default();
         for lane in lanes {
@@ -113,7 +116,7 @@ mod tests {
         let mut groups = in_flight(&[1]);
         for lane in [1, 2, 2] {
             assert_eq!(arrived(&mut groups, Ties::ANSWERS, &[1, 2]), 0);
-            // The two other parts pass.
+            // Both acknowledged shards pass.
             for other in [1, 2] {
                 groups.sends(other, Ties::default());
             }
@@ -154,7 +157,7 @@ mod tests {
         assert_eq!(arrived(&mut groups, ASKS, &[0, 2]), 0);
         groups.sends(2, Ties::ANSWERS);
         assert!(!groups.is_whole());
-        // Part 0 only asks, and still owes its answer.
+        // Shard 0 sends its own frame, and still owes its acknowledgement.
         groups.sends(0, ASKS);
         assert!(!groups.is_whole());
         groups.sends(0, Ties::ANSWERS);

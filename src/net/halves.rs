@@ -1,4 +1,5 @@
-//! The two halves of an encrypted connection: one seals records and writes them, the other one reads and opens them.
+//! The two halves of an encrypted connection: one encrypts and writes records, and the other reads
+//! and decrypts them.
 
 use std::io;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::noise::{Channel, HEAD_BYTES, Opener, Sealer};
 
-/// The longest record, with its head.
+/// The maximum size of a record, including its header.
 const RECORD_MAX: usize = HEAD_BYTES + u16::MAX as usize;
 
 /// Splits a connection.
@@ -39,13 +40,13 @@ pub(super) struct ReadHalf {
     socket: OwnedReadHalf,
     opener: Opener,
     sealed: Box<[u8]>,
-    /// The part of `sealed` that was read from the socket and is not opened yet.
+    /// The range of `sealed` that was read from the socket and is not decrypted yet.
     unopened: Range<usize>,
     record: Box<[u8]>,
 }
 
 impl ReadHalf {
-    /// Reads what the socket has. Returns false at its end.
+    /// Reads the bytes that are available on the socket. Returns false at EOF.
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let Range { start, end } = self.unopened;
         self.sealed.copy_within(start..end, 0);
@@ -57,10 +58,10 @@ impl ReadHalf {
         Poll::Ready(Ok(n > 0))
     }
 
-    /// Opens the next record. None if the socket has not delivered all of it.
+    /// Decrypts the next record. None if it has not arrived completely.
     ///
     /// # Errors
-    /// If the peer has not sealed it.
+    /// The record fails authentication.
     pub(super) fn next(&mut self) -> io::Result<Option<&[u8]>> {
         let unopened = &self.sealed[self.unopened.clone()];
         let Some((head, rest)) = unopened.split_first_chunk() else {
@@ -79,15 +80,15 @@ impl ReadHalf {
 pub(super) struct WriteHalf {
     socket: OwnedWriteHalf,
     sealer: Sealer,
-    /// The next record. It is filled only when the last one [is written](Self::is_done).
+    /// The next record. It is filled only when the previous one [is written](Self::is_done).
     pub(super) record: Vec<u8>,
-    /// The last record, sealed, and how much of it is written.
+    /// The current record, encrypted, and how many of its bytes are written.
     sealed: Vec<u8>,
     written: usize,
 }
 
 impl WriteHalf {
-    /// Whether the last record is written.
+    /// Whether the current record is completely written.
     pub(super) fn is_done(&self) -> bool {
         self.written == self.sealed.len()
     }
@@ -103,7 +104,7 @@ impl WriteHalf {
         self.socket.writable().await
     }
 
-    /// Writes the record, or goes on with the last one. Returns false if the socket has no more room.
+    /// Writes the next record, or resumes a partial write. Returns false if the socket would block.
     pub(super) fn write(&mut self) -> io::Result<bool> {
         if self.is_done() {
             self.sealed.clear();
@@ -123,7 +124,7 @@ impl WriteHalf {
     }
 }
 
-/// Two ends of an encrypted connection.
+/// Creates the two ends of an encrypted connection.
 #[cfg(test)]
 pub(super) async fn sockets() -> (Channel<TcpStream>, Channel<TcpStream>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,17 +1,19 @@
-//! The handshake: both sides say who they are, prove that they know the cookie, and agree whether to make a link.
+//! The handshake between nodes: mutual authentication with the cookie, version negotiation, and the
+//! agreement whether to create a link.
 //!
 //! ```text
-//!   initiator                                     acceptor
-//!     Noise: an encrypted channel with a binding of its own, which both proofs cover
-//!     Hello{me, expect} + proof("initiator")  ─────▶          (a stranger never gets a proof from the acceptor)
-//!                                             ◀───── Answer{me, verdict} + proof("acceptor", hello)
-//!     Go                                      ─────▶          (the initiator has no other link, or gave it up)
-//!                                             ◀───── Ready    (neither has the acceptor)
+//!   initiator                             acceptor
+//!     Noise: an encrypted channel with a unique binding, which both proofs cover
+//!     ClientHello{me, expect}
+//!       + proof("initiator")      ─────▶  (an unauthenticated peer never gets a proof)
+//!                                 ◀─────  ServerHello{me, verdict} + proof("acceptor", hello)
+//!     Go                          ─────▶  (the initiator has no other link, or gave it up)
+//!                                 ◀─────  Ready (neither has the acceptor)
 //!   instead of its next message, either side may send Refused(why) and close
 //! ```
-//! An attacker between the two has two connections, and so two bindings: a proof that is right on one of them is wrong on
-//! the other. So a right proof says that the other end of this very connection has the cookie, and that nobody else can
-//! read what follows.
+//! A man in the middle has two connections, and so two channel bindings: a proof that is valid on
+//! one of them is invalid on the other. So a valid proof shows that the other end of this very
+//! connection has the cookie, and that nobody else can read what follows.
 
 use std::io;
 
@@ -27,28 +29,29 @@ use crate::protocol::growing;
 use crate::protocol::types::{Member, NodeName};
 use crate::wire::Release;
 
-/// The longest message of the handshake.
+/// The maximum size of a handshake message.
 const MESSAGE_MAX: usize = 4096;
 
-/// One side's account of itself.
+/// The identity that one side presents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Face {
-    /// Its identity in this life.
+    /// Its name, incarnation and address.
     pub(crate) member: Member,
-    /// Random, the same in all lives of one process.
+    /// A random id of the process, the same in all its incarnations.
     pub(crate) boot: u64,
-    /// Random. The initiator's tag names the link.
+    /// A random number. The initiator's tag becomes the link's id.
     pub(crate) tag: u64,
 }
 
-/// The acceptor's answer to a proven initiator.
+/// The acceptor's decision on an authenticated initiator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Verdict {
     /// The acceptor agrees. Now the initiator decides.
     Accept {
-        /// The name of the link that the acceptor already has with the initiator, if any.
+        /// The id of the link that the acceptor already has with the initiator, if any.
         have: Option<u64>,
-        /// Where an acceptor that passes the connection on reaches the other node: the initiator may reach it there, too.
+        /// From a relay: the address at which it reaches the target. The initiator may reach the
+        /// target there, too.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         at: Option<String>,
     },
@@ -64,17 +67,17 @@ impl Verdict {
     };
 }
 
-/// What the initiator wants the connection to be.
+/// What the initiator wants the connection for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     /// A link.
     #[default]
     Link,
-    /// A link whose bytes come through another node.
+    /// A link that runs through a relay.
     Detour,
-    /// One end of a connection to that node, which the acceptor makes.
+    /// Asks the acceptor to relay this connection to that node.
     Pass(NodeName),
-    /// A question, and the acceptor's answer.
+    /// A proxied admin request, and its response.
     Ask,
 }
 
@@ -102,18 +105,18 @@ enum Kind {
     Refused = 7,
 }
 
-/// What the initiator knows when the acceptor is proven and accepts.
+/// The initiator's result when the acceptor is authenticated and accepts.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     /// The acceptor.
     pub(crate) peer: Face,
     /// The link that the acceptor already has with us.
     pub(crate) have: Option<u64>,
-    /// Where an acceptor that passes the connection on reaches the other node.
+    /// From a relay: the address at which it reaches the target.
     pub(crate) at: Option<String>,
 }
 
-/// What the acceptor knows when the initiator is proven.
+/// The acceptor's result when the initiator is authenticated.
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The initiator.
@@ -125,7 +128,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Checks what the initiator says about itself, and that it wants us.
+    /// Validates the initiator's identity, and checks that we are the node that it expects.
     pub(crate) fn check(&self, us: &Face) -> Result<(), Refusal> {
         acquaint(us, &self.peer)?;
         let name = &us.member.id.name;
@@ -153,7 +156,8 @@ where
     }
 }
 
-/// Runs the initiator's side up to the verdict, whatever the verdict is. Then both sides are proven.
+/// Runs the initiator's side up to the verdict, and also returns a refusing verdict. Both sides are
+/// then authenticated.
 pub(crate) async fn meet<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
@@ -175,7 +179,7 @@ where
     );
     send(io, Kind::Hello, &hello).await?;
     let answer = match receive(io, Kind::Answer).await {
-        // Before its own proof, an honest acceptor sends no refusal but these two.
+        // An honest acceptor sends only these two refusals before its own proof.
         Err(ended @ Ended::Refused(Refusal::Cookie | Refusal::Malformed)) => return Err(ended),
         Err(ended) => return Err(unproven(ended)),
         Ok(answer) => answer,
@@ -196,7 +200,7 @@ where
     Ok((face, verdict))
 }
 
-/// The initiator commits itself, and waits until the acceptor is ready.
+/// Commits the initiator to the link, and waits until the acceptor is ready.
 pub(crate) async fn go<S: AsyncRead + AsyncWrite + Unpin>(
     io: &mut Channel<S>,
 ) -> Result<(), Ended> {
@@ -204,7 +208,7 @@ pub(crate) async fn go<S: AsyncRead + AsyncWrite + Unpin>(
     receive(io, Kind::Ready).await.map(drop)
 }
 
-/// Runs the acceptor's side up to the request, which the initiator has proven.
+/// Runs the acceptor's side until the initiator's request is authenticated.
 pub(crate) async fn receive_request<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
@@ -241,7 +245,8 @@ where
     })
 }
 
-/// Sends the verdict with the acceptor's proof. If the verdict accepts, waits until the initiator has committed itself.
+/// Sends the verdict with the acceptor's proof. If the verdict accepts, waits until the initiator
+/// has committed.
 pub(crate) async fn answer<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
@@ -265,7 +270,7 @@ where
     }
 }
 
-/// Tells the other side that the acceptor is ready. What follows are the frames of the link.
+/// Notifies the initiator that the acceptor is ready. The frames of the link follow.
 pub(crate) async fn ready<S: AsyncRead + AsyncWrite + Unpin>(
     io: &mut Channel<S>,
 ) -> Result<(), Ended> {
@@ -283,7 +288,8 @@ where
     Err(Ended::Refusing(refusal))
 }
 
-/// Turns a refusal without a proof into [`Ended::NotANode`], so that a stranger's words are never logged as a node's.
+/// Converts an unauthenticated refusal into [`Ended::NotANode`], so that it is never logged as if
+/// it came from a node.
 fn unproven(ended: Ended) -> Ended {
     match ended {
         Ended::Refused(_) => Ended::NotANode("it refuses without a proof"),
@@ -291,7 +297,7 @@ fn unproven(ended: Ended) -> Ended {
     }
 }
 
-/// Checks what the other side says about itself.
+/// Validates the other side's identity.
 fn acquaint(us: &Face, them: &Face) -> Result<(), Refusal> {
     if !names::valid(them.member.id.name.as_str()) || !names::valid_address(&them.member.addr) {
         return Err(Refusal::Malformed);
@@ -308,12 +314,13 @@ fn acquaint(us: &Face, them: &Face) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Our release, and then a message: what each side says first.
+/// Serializes a side's first message, prefixed with our release.
 fn say<T: Serialize>(message: &T) -> Result<Vec<u8>, Ended> {
     Ok([Release::ours().said(), encode(message)?].concat())
 }
 
-/// Checks that the other side has a version of the messages in common with us. Returns the rest of what it says.
+/// Checks that the other side has a wire protocol version in common with us. Returns the message
+/// after the release prefix.
 fn understand(said: &[u8]) -> Result<&[u8], Ended> {
     let read = Release::read(said);
     let (theirs, rest) = read.ok_or(Ended::NotANode("it does not name its release"))?;
@@ -334,7 +341,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Ended> {
     })
 }
 
-/// A message is its kind (one byte), and a body.
+/// Sends a message: one byte for its kind, and then the body.
 async fn send<S>(io: &mut Channel<S>, kind: Kind, body: &[u8]) -> Result<(), Ended>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -361,7 +368,7 @@ where
     let kind = message.remove(0);
     if kind == Kind::Refused as u8 {
         return Err(match decode(&message)? {
-            // Anybody whom we dial can send this, even without the cookie.
+            // Anyone whom we dial can send this, even without the cookie.
             Refusal::Stale(known) if !is_credible(known) => {
                 Ended::NotANode("it knows a life that cannot be")
             }

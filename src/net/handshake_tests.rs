@@ -1,4 +1,4 @@
-//! The handshake over pairs of channels in memory: no socket, no clock.
+//! Tests of the handshake over in-memory channels, without sockets or clocks.
 
 use proptest::prelude::*;
 use tokio::io::{DuplexStream, duplex};
@@ -35,7 +35,7 @@ fn cookie() -> Cookie {
 /// The binding of both ends, unless a test gives them different ones.
 const HERE: Binding = Binding([1; 32]);
 
-/// Two ends of a channel.
+/// Creates the two ends of a channel.
 async fn channels() -> (Channel, Channel) {
     let (one, two) = duplex(64 * 1024);
     noise::pair(one, two).await
@@ -140,7 +140,7 @@ async fn a_stranger_learns_nothing_of_the_acceptor() {
 async fn an_acceptor_without_the_cookie_is_found_out_and_told() {
     let (one, mut two) = channels().await;
     let impostor = async move {
-        // Without the cookie, the acceptor can only send back the proof that it got.
+        // Without the cookie, the acceptor can only reflect the proof that it received.
         let hello = receive(&mut two, Kind::Hello).await.unwrap();
         send(&mut two, Kind::Answer, &hello).await.unwrap();
         receive(&mut two, Kind::Go).await
@@ -156,7 +156,8 @@ async fn an_acceptor_without_the_cookie_is_found_out_and_told() {
     );
 }
 
-/// If we believed it, a program that has taken the port of a node could make us forget or ignore that node.
+/// If we believed such a refusal, a program that has taken a node's port could make us forget or
+/// ignore that node.
 #[tokio::test]
 async fn a_refusal_without_a_proof_is_not_believed() {
     for (refusal, is_told) in [
@@ -335,7 +336,7 @@ async fn names_and_addresses_that_make_no_sense_are_refused() {
     }
 }
 
-/// Sends these messages to one side, and returns how it ends once it has them and nothing more comes.
+/// Sends these messages and then EOF to one side, and returns how its handshake ends.
 fn ends_with(messages: &[Vec<u8>], as_acceptor: bool) -> Ended {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()

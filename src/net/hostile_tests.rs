@@ -1,4 +1,5 @@
-//! One real `Net` against strangers and against peers that know the cookie and misbehave.
+//! One real `Net` against unauthenticated clients, and against peers that have the cookie and
+//! misbehave.
 
 use std::future::poll_fn;
 
@@ -75,11 +76,11 @@ async fn proposed(net: &Net, face: &Face) -> Result<(Channel<TcpStream>, Proposa
     Ok((stream, proposal))
 }
 
-/// The end of a link at which a test sends what it wants.
+/// The end of a link at which a test sends arbitrary records.
 pub(super) struct Peer(ReadHalf, WriteHalf);
 
 impl Peer {
-    /// Makes a link.
+    /// Establishes a link.
     pub(super) async fn link(net: &Net, face: &Face) -> Self {
         let (mut stream, _) = proposed(net, face).await.unwrap();
         go(&mut stream).await.unwrap();
@@ -125,7 +126,7 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     assert!(is_closed(&mut stream).await);
     until(&net, "garbage", |counters| counters.not_a_node == 1).await;
 
-    // A node of release 0.1.0 begins with TLS, and hears that we never speak it.
+    // A node of release 0.1.0 begins with TLS, and gets a fatal alert.
     let mut stream = connect().await;
     stream.write_all(&[0x16, 3, 1, 0, 200, 1]).await.unwrap();
     let mut alert = [0; 7];
@@ -161,7 +162,8 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     );
     until(&net, "cookie", |counters| counters.refused_cookie == 1).await;
 
-    // A life that is over is refused. (The life 6 above was not proven, and is not remembered.)
+    // A stale incarnation is refused. (Incarnation 6 above was not authenticated, and is not
+    // remembered.)
     let ended = proposed(&net, &mallory(5, 3)).await;
     assert!(
         matches!(ended, Err(Ended::Refused(Refusal::Stale(5)))),
@@ -169,7 +171,7 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     );
     until(&net, "stale", |counters| counters.refused_stale == 1).await;
 
-    // A peer with a link sends an impossible frame: this ends the link, and nothing else.
+    // A linked peer sends an invalid frame. This ends the link, and nothing else.
     assert!(events.try_recv().is_err(), "no link came up");
     let good = {
         let (lane, form, body) = (0, Form::Whole(Ties::default()), &b"hi"[..]);
@@ -251,13 +253,13 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     );
 }
 
-/// The next life of a name needs a greater number than the last one that is known. So we must never remember the greatest
-/// possible number.
+/// The next incarnation of a name must be greater than the last known one. So we must never
+/// remember the greatest possible number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_number_of_a_life_locks_its_name_out() {
     let (net, mut events) = start().await;
 
-    // A life with an impossible number is refused, and not remembered.
+    // An impossible incarnation is refused, and not remembered.
     for (boot, absurd) in [(1, u64::MAX), (2, 1 << 62)] {
         let face = mallory(absurd, boot);
         let ended = proposed(&net, &face).await;
@@ -267,7 +269,7 @@ async fn no_number_of_a_life_locks_its_name_out() {
         );
     }
 
-    // The greatest number that we believe leaves room for the next life.
+    // The greatest credible incarnation leaves room for the next one.
     let furthest = mallory(incarnation::latest(), 3);
     proposed(&net, &furthest).await.unwrap();
     let ended = proposed(&net, &mallory(incarnation::now(), 4)).await;
@@ -276,7 +278,7 @@ async fn no_number_of_a_life_locks_its_name_out() {
     };
     let (mut stream, _) = proposed(&net, &mallory(known + 1, 4)).await.unwrap();
 
-    // If a peer claims to know a life of ours with an impossible number, we ignore that.
+    // If a peer claims to know an impossible incarnation of ours, we ignore that.
     let forged = refuse::<_, ()>(&mut stream, Refusal::Stale(1 << 62)).await;
     assert!(matches!(forged, Err(Ended::Refusing(_))));
     until(&net, "forged", |counters| counters.not_a_node == 1).await;

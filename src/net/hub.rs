@@ -1,4 +1,4 @@
-//! What all tasks of the network layer share: above all the links, by the name of the peer.
+//! The shared state of the network layer, chiefly the connection table: the links by peer name.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -31,67 +31,67 @@ use crate::protocol::types::{Member, NodeId, NodeName};
 pub(super) struct Hub {
     /// The configuration.
     pub(super) config: NetConfig,
-    /// Where this node listens.
+    /// The address on which this node listens.
     addr: SocketAddr,
-    /// The name of this node, in all its lives.
+    /// The name of this node, in all its incarnations.
     pub(super) name: NodeName,
-    /// Random: identifies this process in all its lives.
+    /// A random id of this process, the same in all its incarnations.
     pub(super) boot: u64,
-    /// The counts.
+    /// The counters.
     pub(super) tally: Tally,
     /// How many lanes the layers above us have. The last of them carries control messages.
     lanes: usize,
-    /// The sessions of ractor_cluster, if this node has them.
+    /// The tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
     pub(super) passenger: Option<Passenger>,
-    /// Limits the log lines about refused links and mistaken addresses.
+    /// Deduplicates the log lines about refused links and wrong addresses.
     pub(super) refusals: Repeats,
-    /// Limits the log lines about floods of connections.
+    /// Rate limits the log lines about floods of connections.
     pub(super) strangers: Throttle,
-    /// Where the events go.
+    /// The callback for events.
     pub(super) events: Events,
-    /// The differences between the clocks of the peers and ours, as the log has told them.
+    /// The clock skews of the peers that have been logged.
     clocks: Clocks,
-    /// Where peers were seen.
+    /// The addresses at which peers were seen.
     pub(super) seen: Seen,
-    /// What answers the questions of other nodes. Whoever has set it keeps it alive.
+    /// The handler for proxied admin requests. Whoever has set it keeps it alive.
     answerer: OnceLock<Weak<Answerer>>,
     table: RwLock<Table>,
-    /// Counts the changes of the table, for tasks that wait for one.
+    /// Counts the changes of the table, and wakes tasks that wait for one.
     changes: watch::Sender<u64>,
 }
 
 struct Table {
     me: Member,
-    /// Counts our identities: a handshake is void if it began under an earlier one.
+    /// Counts our incarnations. A handshake is void if it began in an earlier one.
     life: u64,
     stopped: bool,
-    /// The link with each name, at most one.
+    /// The current link for each peer name.
     by_name: HashMap<NodeName, Arc<Link>>,
     /// All links that are not gone, by their serial numbers.
     all: HashMap<u64, Arc<Link>>,
-    /// Counts the links.
+    /// The serial number of the latest link.
     serial: u64,
     known: Known,
 }
 
-/// A handshake under way.
+/// A handshake in progress.
 pub(super) struct Attempt {
-    /// What we say about ourselves.
+    /// The identity that we present.
     pub(super) us: Face,
-    /// The count of our identities when it began.
+    /// The count of our incarnations when the handshake began.
     life: u64,
-    /// The number of the latest link when it began.
+    /// The serial number of the latest link when the handshake began.
     serial: u64,
-    /// Whether its bytes come through another node.
+    /// Whether the connection runs through a relay.
     pub(super) is_detour: bool,
-    /// The link that is to be replaced.
+    /// The id of the link that this one is to replace.
     pub(super) replaces: Option<u64>,
 }
 
 /// The result of registering a link.
 pub(super) enum Registered {
-    /// The new link is now the one with its name.
+    /// The new link is now the current one for its peer name.
     Taken(Arc<Link>),
     /// The existing link stays.
     Kept,
@@ -100,7 +100,7 @@ pub(super) enum Registered {
 }
 
 impl Hub {
-    /// A hub without links.
+    /// Creates a hub without links.
     pub(super) fn new(
         config: NetConfig,
         addr: SocketAddr,
@@ -137,35 +137,35 @@ impl Hub {
         }
     }
 
-    /// Gives the links the sessions of ractor_cluster, if this node has them.
+    /// Sets the tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
     pub(super) fn with(self, passenger: Option<Passenger>) -> Self {
         Self { passenger, ..self }
     }
 
-    /// Sets what answers the questions of other nodes.
+    /// Sets the handler for proxied admin requests.
     pub(super) fn set_answerer(&self, answerer: &Arc<Answerer>) {
         let _ = self.answerer.set(Arc::downgrade(answerer));
     }
 
-    /// What answers the questions of other nodes, if it is there.
+    /// Returns the handler for proxied admin requests, if it is set and alive.
     pub(super) fn answerer(&self) -> Option<Arc<Answerer>> {
         self.answerer.get()?.upgrade()
     }
 
-    /// Our identity in this life.
+    /// Our identity in this incarnation.
     pub(super) fn me(&self) -> Member {
         self.read().me.clone()
     }
 
-    /// Waits while a test has cut this node off from the one that listens there.
+    /// Waits while a test has partitioned this node from the one at that address.
     pub(super) async fn reaches(&self, peer: SocketAddr) {
         if let Some(cuts) = &self.config.cuts {
             cuts.healed(self.addr, peer).await;
         }
     }
 
-    /// Waits until a test cuts this node off from one of these.
+    /// Waits until a test partitions this node from any of these peers.
     pub(super) async fn is_cut(&self, peers: &[Arc<str>]) {
         match &self.config.cuts {
             Some(cuts) => {
@@ -182,13 +182,14 @@ impl Hub {
         while !self.read().stopped && changes.changed().await.is_ok() {}
     }
 
-    /// Whether the peer of that link was heard just now, and not through another node.
+    /// Whether the link is up and direct, and its peer was heard from recently.
     pub(super) fn hears_directly(&self, link: &Link) -> bool {
         let is_heard = link.silence() < self.config.silence;
         is_heard && !link.is_detour && link.stage() == Stage::Up
     }
 
-    /// How many lanes a link has. Those after the ones of the layers above us belong to the clocks and to the stream.
+    /// How many lanes a link has: those of the layers above us, then one for the clocks and one for
+    /// the stream.
     pub(super) fn lanes(&self) -> usize {
         self.lanes + 2
     }
@@ -198,7 +199,8 @@ impl Hub {
         self.lanes + 1
     }
 
-    /// Begins a handshake. Returns what we say about ourselves, and when it began.
+    /// Begins a handshake. The result has the identity to present, and a snapshot of the table's
+    /// counters.
     pub(super) fn begin(&self) -> Attempt {
         let table = self.read();
         let us = Face {
@@ -215,11 +217,11 @@ impl Hub {
         }
     }
 
-    /// Remembers that this life of a peer was seen.
+    /// Checks a peer's identity, and remembers its incarnation.
     ///
     /// # Errors
-    /// [`Refusal::NameInUse`] while a node of that name is linked from another address: it may well be alive.
-    /// [`Refusal::Stale`] if that life is over.
+    /// [`Refusal::NameInUse`] while a node of that name is linked from another address, since that
+    /// node may well be alive. [`Refusal::Stale`] if the incarnation is stale.
     pub(super) fn admit(&self, face: &Face) -> Result<(), Refusal> {
         let mut table = self.write();
         let elsewhere = |link: &Arc<Link>| {
@@ -235,7 +237,7 @@ impl Hub {
         table.known.admit(face).map_err(Refusal::Stale)
     }
 
-    /// The link with that life, if there is one that is not ending.
+    /// Returns the link to that incarnation, if there is one that is not ending.
     pub(super) fn existing(&self, peer: &NodeId) -> Option<Existing> {
         current(&self.read(), peer).map(|link| link.existing(u64::MAX))
     }
@@ -251,8 +253,8 @@ impl Hub {
             .map(|link| link.peer.member.clone())
     }
 
-    /// Makes a new link the one with its name, if `decide` wants it and our identity is still that of the attempt.
-    /// Closes the link that it replaces.
+    /// Makes a new link the current one for its peer name, if `decide` agrees and our incarnation
+    /// has not changed since the attempt began. Closes the link that it replaces.
     pub(super) fn register(
         &self,
         attempt: &Attempt,
@@ -288,7 +290,8 @@ impl Hub {
         Registered::Taken(link)
     }
 
-    /// Waits until all former links with that name are gone. Otherwise their `LinkDown` would come after the `LinkUp` of this one.
+    /// Waits until all earlier links to that name are gone. Otherwise their `LinkDown` would come
+    /// after the `LinkUp` of this one.
     pub(super) async fn settle(&self, link: &Link) {
         let name = &link.peer_id().name;
         let is_former =
@@ -304,19 +307,20 @@ impl Hub {
         self.read().all.values().cloned().collect()
     }
 
-    /// A receiver that can wait for the next change of the links.
+    /// Subscribes to changes of the links.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Ends a link; what it still receives is dropped, and `LinkDown` follows.
+    /// Ends a link. Frames that still arrive are dropped, and `LinkDown` follows.
     pub(super) fn hang_up(&self, peer: &NodeId) {
         if let Some(link) = self.current(peer) {
             link.close();
         }
     }
 
-    /// Delivers a frame that came on that link. Returns whether it is for a part, which must be told that it is due.
+    /// Delivers a frame that arrived on that link. Returns whether it is for a shard, which then
+    /// needs a `Due` event.
     pub(super) fn deliver(&self, link: &Link, lane: usize, bytes: Vec<u8>) -> bool {
         if lane == self.lanes {
             self.compare_clocks(link, &bytes);
@@ -344,14 +348,14 @@ impl Hub {
         }
     }
 
-    /// Tells all peers our time.
+    /// Sends our wall clock to all peers.
     pub(super) fn tell_time(&self) {
         for link in self.links() {
             self.send_times(&link, Times::ours(clock::now_ms()));
         }
     }
 
-    /// Asks a peer for its time: then it has to say something.
+    /// Requests a peer's time. This serves as a ping, since the peer has to reply.
     pub(super) fn ask_for_time(&self, link: &Link) {
         self.send_times(link, Vec::new());
     }
@@ -374,7 +378,8 @@ impl Hub {
         let _ = link.out.send(self.lanes, Ties::default(), times);
     }
 
-    /// Reports which parts have new frames (`arrived`), and which parts need no longer wait before they ask a peer (`may_ask`).
+    /// Reports which shards have new frames (`arrived`), and which shards may now send an
+    /// ack-eliciting frame (`may_ask`).
     pub(super) fn due(&self, arrived: Lanes, may_ask: Lanes, here: bool) {
         for lane in (0..self.control_lane()).filter(|lane| may_ask & 1 << lane != 0) {
             (self.events)(Event::MayAsk { lane });
@@ -385,38 +390,41 @@ impl Hub {
         }
     }
 
-    /// The lane that carries control messages. The lanes before it belong to the parts.
+    /// The lane that carries control messages. The lanes before it belong to the shards.
     fn control_lane(&self) -> usize {
         self.lanes - 1
     }
 
-    /// Notes that a part no longer waits for a peer's answer.
+    /// Records that a shard no longer waits for a peer's acknowledgement.
     pub(super) fn give_up(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
-            // We act as if the peer had answered.
+            // Act as if the acknowledgement had arrived.
             let answer = std::iter::once((lane, Ties::ANSWERS));
             self.due(0, link.out.arrived(answer), false);
         }
     }
 
-    /// Whether a part may ask a peer now. If not, [`Event::MayAsk`] says when it may.
+    /// Whether a shard may send an ack-eliciting frame to a peer now. If not, [`Event::MayAsk`]
+    /// reports when it may.
     pub(super) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
         self.current(to).is_none_or(|link| link.out.may_ask(lane))
     }
 
-    /// Notes that a part has nothing to send to a peer that has answered it.
+    /// Records that a shard has nothing to send after a peer's acknowledgement.
     pub(super) fn pass(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
             link.out.pass(lane);
         }
     }
 
-    /// Whether the queue to a peer is short enough for more frames. True if the peer is not linked.
+    /// Backpressure: whether the send queue to a peer is short enough for more frames. True if the
+    /// peer is not linked.
     pub(super) fn has_room(&self, to: &NodeId) -> bool {
         self.current(to).is_none_or(|link| link.out.has_room())
     }
 
-    /// Begins a new life of this process. From now on, the links of the old life deliver nothing but `LinkDown`.
+    /// Begins a new incarnation of this node. From now on, the links of the old one deliver nothing
+    /// but `LinkDown`.
     pub(super) fn set_identity(&self, me: Member) {
         let mut table = self.write();
         table.me = me;
@@ -452,7 +460,7 @@ impl Hub {
         self.changed();
     }
 
-    /// The link with that life. The table is not locked while the caller uses it.
+    /// Returns the link to that incarnation. The table is not locked while the caller uses it.
     fn current(&self, peer: &NodeId) -> Option<Arc<Link>> {
         current(&self.read(), peer).cloned()
     }
@@ -471,7 +479,7 @@ impl Hub {
     }
 }
 
-/// The link with that life, if there is one that is not ending.
+/// Returns the link to that incarnation, if there is one that is not ending.
 fn current<'a>(table: &'a Table, peer: &NodeId) -> Option<&'a Arc<Link>> {
     table
         .by_name

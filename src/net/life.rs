@@ -1,4 +1,5 @@
-//! The life of a link, from the end of its handshake to its own end.
+//! The lifetime of a link, from the end of its handshake until it is down. Delivers `LinkUp` and
+//! `LinkDown`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +17,10 @@ use super::probe::is_refused;
 use super::reader::Reader;
 use crate::log::{self, unlinked};
 
-/// How long it takes at most to find out whether a lost peer's port is closed.
+/// The timeout for probing whether a lost peer's port is closed.
 const PROBE_MAX: Duration = Duration::from_millis(500);
 
-/// A registered link whose handshake is not over. Dropping it forgets the link.
+/// A registered link whose handshake is not finished. Dropping it unregisters the link.
 pub(super) struct Pending {
     hub: Arc<Hub>,
     /// The link.
@@ -28,7 +29,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// A link that was just registered.
+    /// Wraps a link that was just registered.
     pub(super) fn new(hub: &Arc<Hub>, link: Arc<Link>) -> Self {
         let (hub, is_open) = (Arc::clone(hub), false);
         Self { hub, link, is_open }
@@ -72,7 +73,8 @@ impl Drop for Pending {
 /// Reads the link until it ends, and delivers `LinkDown`.
 async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
     let reader = Reader::new(Arc::clone(&hub), Arc::clone(&link), socket);
-    // A task of its own: whatever happens to it, this one goes on to the end.
+    // The reader has its own task, so that this one delivers `LinkDown` whatever happens to the
+    // reader.
     let mut reading = tokio::spawn(reader.run());
     tokio::select! {
         _ = &mut reading => {}
@@ -87,7 +89,7 @@ async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
     hub.changed();
     let refused = tokio::select! {
         biased;
-        // We have ended it, or a new link to that peer takes its place.
+        // We have closed the link, or a new link to that peer replaces it.
         () = link.reaches(Stage::Closing) => false,
         refused = timeout(PROBE_MAX, has_gone(&hub, &link.peer.member.addr)) => refused.unwrap_or(false),
     };
@@ -98,7 +100,7 @@ async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
     hub.remove(&link);
 }
 
-/// Whether nobody listens there any more.
+/// Whether the peer's port refuses connections.
 async fn has_gone(hub: &Hub, addr: &str) -> bool {
     let seen = hub.seen.at(addr).map(|seen| seen.to_string());
     let addr = seen.as_deref().unwrap_or(addr);

@@ -1,8 +1,11 @@
-//! One link to one life of a peer: its stages, and its ends.
+//! One link to one incarnation of a peer: its state machine, its send queue, and its receive-side
+//! backpressure.
 //!
 //! ```text
-//!   Joining ──handshake──▶ Up ──the connection ends──▶ Lost ──▶ Gone      LinkUp on entering Up, LinkDown on leaving it for good
+//!   Joining ──handshake──▶ Up ──the connection ends──▶ Lost ──▶ Gone
 //!      └──────────────────┴─────────close──▶ Closing ───────────▲
+//!
+//!   LinkUp is delivered on entering Up, and LinkDown on leaving it for good.
 //! ```
 
 use std::sync::Arc;
@@ -20,54 +23,56 @@ use super::outgoing::Outgoing;
 use super::stream::Inlet;
 use crate::protocol::types::NodeId;
 
-/// While more bytes than these have arrived and are not handled, we read no more, and the peer has to wait.
+/// The backpressure limit: while more received bytes than this are unhandled, we stop reading, and
+/// the peer has to wait.
 const ARRIVED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The progress of a link. It never goes back to an earlier stage.
+/// The state of a link. It never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
-    /// In the making.
+    /// The handshake is in progress.
     Joining,
     /// Ready.
     Up,
-    /// The connection has ended by itself. We find out whether the peer still listens.
+    /// The connection has broken, or the peer has closed it. We probe whether the peer still
+    /// listens.
     Lost,
-    /// This side has ended it. Nothing that arrives is delivered.
+    /// This side has closed the link. Nothing that arrives is delivered.
     Closing,
-    /// `LinkDown` was delivered, if it was due.
+    /// `LinkDown` has been delivered, if the link was ever up.
     Gone,
 }
 
 /// One link.
 pub(super) struct Link {
-    /// Its name at both ends: the initiator's tag.
+    /// The link's id at both ends: the initiator's tag.
     pub(super) id: u64,
-    /// The number of this link among all links of this node.
+    /// The serial number of this link among all links of this node.
     pub(super) serial: u64,
     /// The peer.
     pub(super) peer: Face,
     /// Whether we initiated it.
     pub(super) outbound: bool,
-    /// Whether its bytes come through another node.
+    /// Whether it runs through a relay.
     pub(super) is_detour: bool,
-    /// When it was made.
+    /// When it was created.
     begun: Instant,
-    /// How many milliseconds later the peer was last heard.
+    /// When the peer was last heard from, in milliseconds since `begun`.
     heard_ms: AtomicU64,
-    /// Whether another way to the peer is looked for.
+    /// Whether a search for another path to the peer is running.
     is_searching: AtomicBool,
-    /// The frames that wait to be written.
+    /// The send side, with its queue.
     pub(super) out: Arc<Outgoing>,
-    /// Where the bytes for ractor's session arrive.
+    /// The receiving end of the tunnel for ractor's session.
     #[cfg(feature = "ractor_cluster")]
     pub(super) stream: Inlet,
     stage: watch::Sender<Stage>,
-    /// Bytes of frames that arrived and are not handled.
+    /// The size of the received frames that are not handled yet.
     unhandled: Arc<AtomicUsize>,
 }
 
 impl Link {
-    /// A link in the making; `tag` is ours.
+    /// Creates a link whose handshake is in progress. `tag` is ours.
     pub(super) fn new(serial: u64, peer: Face, outbound: bool, tag: u64, is_detour: bool) -> Self {
         Self {
             id: if outbound { tag } else { peer.tag },
@@ -86,7 +91,7 @@ impl Link {
         }
     }
 
-    /// Which life of which node is at the other end.
+    /// The name and incarnation of the peer.
     pub(super) fn peer_id(&self) -> &NodeId {
         &self.peer.member.id
     }
@@ -98,11 +103,11 @@ impl Link {
 
     /// Waits until the link has reached that stage, or a later one.
     pub(super) async fn reaches(&self, wanted: Stage) {
-        // This fails only without a sender, and the link has it.
+        // This fails only if the sender is dropped, and the link owns it.
         let _ = self.stage.subscribe().wait_for(|now| *now >= wanted).await;
     }
 
-    /// Moves the link on to `stage`, unless it is there already, or further.
+    /// Advances the link to `stage`, unless it is already there or further.
     pub(super) fn advance(&self, stage: Stage) {
         self.stage.send_if_modified(|now| {
             let forward = *now < stage;
@@ -117,7 +122,8 @@ impl Link {
         self.out.close();
     }
 
-    /// What the arbiter needs to know, for an attempt that began after link number `since`.
+    /// Describes this link to the arbiter, for an attempt that began when `since` was the latest
+    /// serial number.
     pub(super) fn existing(&self, since: u64) -> Existing {
         Existing {
             id: self.id,
@@ -127,33 +133,34 @@ impl Link {
         }
     }
 
-    /// For how long there has been this link.
+    /// The time since this link was created.
     pub(super) fn age(&self) -> Duration {
         self.begun.elapsed()
     }
 
-    /// Notes that the peer was heard.
+    /// Records that bytes have arrived from the peer.
     pub(super) fn hear(&self) {
         self.heard_ms.store(self.age().as_millis() as u64, Relaxed);
     }
 
-    /// For how long the peer has not been heard.
+    /// The time since the peer was last heard from.
     pub(super) fn silence(&self) -> Duration {
         let heard = Duration::from_millis(self.heard_ms.load(Relaxed));
         self.age().saturating_sub(heard)
     }
 
-    /// Whether the caller may look for another way to the peer: nobody else does.
+    /// Tries to start a search for another path to the peer. Returns false if one is already
+    /// running.
     pub(super) fn begins_search(&self) -> bool {
         !self.is_searching.swap(true, Relaxed)
     }
 
-    /// Lets the next one look.
+    /// Ends the search, so that the next one can start.
     pub(super) fn ends_search(&self) {
         self.is_searching.store(false, Relaxed);
     }
 
-    /// The event of a frame that has arrived.
+    /// Wraps a received frame in an event. Its bytes count as unhandled until it is dropped.
     pub(super) fn frame(&self, lane: usize, bytes: Vec<u8>) -> Event {
         Event::Frame {
             from: self.peer_id().clone(),
@@ -162,7 +169,7 @@ impl Link {
         }
     }
 
-    /// Whether so many bytes have arrived and are not handled that we should read no more.
+    /// Whether so many received bytes are unhandled that we should stop reading.
     pub(super) fn is_flooded(&self) -> bool {
         self.unhandled.load(Relaxed) > ARRIVED_BYTES_MAX
     }

@@ -1,4 +1,4 @@
-//! Real `Net`s in one process, which link each other.
+//! Tests of links between real `Net`s in one process.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -51,7 +51,7 @@ impl Node {
         self.net.send(&to.me.id, 0, Ties::default(), body.to_vec())
     }
 
-    /// The next event but those that say which frames are due.
+    /// Returns the next event other than `Due`.
     async fn next(&mut self) -> Event {
         loop {
             match timeout(LIMIT, self.events.recv()).await.unwrap().unwrap() {
@@ -83,7 +83,7 @@ async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
     assert!(a.send(&b, b"hello") && b.send(&a, b"you too"));
     b.hears(&a, b"hello").await;
     a.hears(&b, b"you too").await;
-    // Whoever stops says all that it has to say.
+    // A graceful stop flushes all queued frames.
     let large = vec![5; 1_000_000];
     assert!(a.send(&b, &large) && a.send(&b, b"farewell"));
     a.net.stop().await;
@@ -136,7 +136,7 @@ async fn a_cut_keeps_everything_back_until_it_is_healed() {
     assert!(a.send(&b, b"are you there?"));
     let (dialler, addr) = (c.net.clone(), a.me.addr.clone());
     let mut dials = tokio::spawn(async move { dialler.dial(None, &addr).await });
-    // The others go on.
+    // The other pairs are not affected.
     c.dial(&b).await.unwrap();
     assert_eq!(b.next().await, Event::LinkUp(c.me.clone()));
     assert!(c.send(&b, b"they are cut off"));
@@ -175,7 +175,7 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     assert_eq!(dialled, Ok(b.me.clone()));
     until("b knows of it as well", || is_detour(&b, &a)).await;
     assert!(is_detour(&a, &b));
-    // So does a question, and its answer.
+    // A proxied request and its response are relayed, too.
     let echo = Arc::new(Answerer {
         answer: Box::new(|question| Box::pin(async move { question })),
         places: Arc::new(Semaphore::new(1)),
@@ -184,7 +184,7 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     let mut answer = Vec::new();
     let asked = a.net.ask(&b.me.id.name, b"hello", &mut answer).await;
     assert!(asked.is_ok() && answer == b"hello", "{asked:?}");
-    // The direct way works again, and breaks again.
+    // The direct path recovers, breaks again, and recovers again.
     for is_cut in [false, true, false] {
         set(is_cut);
         until("the way is right", || {
@@ -192,8 +192,8 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
         })
         .await;
     }
-    // Each link to b has begun and ended in turn. Both ends look for the direct way, so a second link may still take the place of the
-    // first.
+    // `LinkUp` and `LinkDown` for b alternate. Both ends look for the direct path, so a second link
+    // may still replace the first.
     let mut is_up = false;
     while !is_up || !a.events.is_empty() {
         match a.next().await {
@@ -209,7 +209,7 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     }
 }
 
-/// Has two nodes talk all the time, as members of a cluster do.
+/// Makes two nodes exchange frames all the time, as members of a cluster do.
 fn talk(one: &Node, other: &Node) {
     for (net, to) in [(&one.net, &other.me.id), (&other.net, &one.me.id)] {
         let (net, to) = (net.clone(), to.clone());
@@ -230,7 +230,7 @@ async fn peers_that_have_nothing_to_say_keep_their_links() {
     for (one, other) in [(&a, &b), (&a, &c), (&b, &c)] {
         one.dial(other).await.unwrap();
     }
-    // So c could pass a link on.
+    // So c could act as a relay.
     talk(&a, &c);
     talk(&b, &c);
     let links = a.net.hub.links();
@@ -245,7 +245,8 @@ async fn peers_that_have_nothing_to_say_keep_their_links() {
     }
 }
 
-/// A later life of a node can claim any address. Whoever calls itself reachable there has not proven that the earlier life is over.
+/// A later incarnation of a node can advertise any address. Advertising it does not prove that the
+/// earlier incarnation at that address has ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_found_where_it_was_seen_but_that_proves_no_address() {
     let cuts = Arc::default();

@@ -1,26 +1,29 @@
-//! The network layer, between TCP and the protocol: it links this node to others, and carries frames over the links.
+//! The network layer: the transport between TCP and the protocol. It connects this node to its
+//! peers over authenticated, encrypted links, and carries frames over them.
 //!
 //! ```text
 //!   names, registry ── where a node is          cookie ── whom we trust
 //!          │                                       │
 //!   seek: all addresses of a node, and why there is no link
 //!          │
-//!   dial ──┴──▶ noise, handshake ◀── accept (our listener)      arbiter: which of two links stays
-//!   vigil ─┘ detour, if the direct way is broken
+//!   dial ──┴──▶ noise, handshake ◀── accept (our listener)    arbiter: which duplicate link stays
+//!   vigil ─┘ the path monitor: switches to a relay (detour) if the direct path is broken
 //!                   │
-//!                  life ── one link, from the end of its handshake to its own end
+//!                  life ── the lifetime of a link, from its handshake to its end
 //!                   │ │
 //!                   │ └── reader ◀── records of frames ◀── the peer
 //!                   │        └──▶ Event::Frame
 //!                   └──── outgoing ── queue ── groups ──▶ records of frames ──▶ the peer
 //!
-//!   hub: the links by name, and what else all of them share
+//!   hub: the links by peer name, and the other shared state
 //! ```
-//! A link has lanes: one for each part of the key space, one for the membership, one for the [`clocks`], and one for the
-//! [stream](self::stream) of ractor_cluster. Whoever sends a frame also
-//! writes it to the socket, and the task that has read a frame also handles it. So a reward wakes each node once.
+//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the [`clocks`],
+//! and one for the [stream](self::stream) of ractor_cluster. The thread that sends a frame also
+//! writes it to the socket, and the task that reads a frame also handles it. So a replicated write
+//! wakes each node once.
 //!
-//! A shell that is attached to a node far away needs no link. Its questions have [connections of their own](self::ask).
+//! Requests that are proxied from a shell to a remote node do not travel over a link. They use
+//! [separate connections](self::ask).
 
 mod accept;
 mod answerer;
@@ -102,16 +105,16 @@ pub(crate) use self::event::{Event, Events};
 pub(crate) use self::frames::Ties;
 pub(crate) use self::vigil::Vigil;
 
-/// How long a stop waits until the peers have read all, and have closed their links.
+/// How long graceful shutdown waits for the peers to read everything and close their links.
 const STOP_MAX: Duration = Duration::from_secs(1);
 
-/// The network layer of one node; clones are handles to the same one.
+/// The network layer of one node. Clones are handles to the same instance.
 #[derive(Clone)]
 pub(crate) struct Net {
     hub: Arc<Hub>,
     addr: SocketAddr,
     dials: Arc<Dials>,
-    /// The listener's task, and the one that tells peers the time.
+    /// The listener's task, and the task that sends our clock to the peers.
     tasks: Arc<std::sync::Mutex<Option<[JoinHandle<()>; 2]>>>,
 }
 
@@ -124,8 +127,8 @@ impl fmt::Debug for Net {
 }
 
 impl Net {
-    /// Starts the listener. `me` gets the address on which we listen, and returns this node's identity. The last lane
-    /// carries control messages.
+    /// Starts the listener. `me` receives the bound address, and returns this node's identity. The
+    /// last lane carries control messages.
     ///
     /// # Errors
     /// [`StartError::Listen`] if the address is not free.
@@ -155,12 +158,13 @@ impl Net {
         })
     }
 
-    /// Where we listen.
+    /// The address on which we listen.
     pub(crate) fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Lets the root of the node's actors hear if one of ours ends.
+    /// Links the tunnel's ractor actor to the node's root supervisor, which is then notified if it
+    /// ends.
     #[cfg(feature = "ractor_cluster")]
     pub(crate) fn watch(&self, root: ActorCell) {
         if let Some(passenger) = &self.hub.passenger {
@@ -168,17 +172,18 @@ impl Net {
         }
     }
 
-    /// Begins a new life of this process: closes all links, and uses `me` in all later handshakes.
+    /// Begins a new incarnation of this node: closes all links, and uses `me` in all later
+    /// handshakes.
     ///
     /// From now on no frame of the old links is delivered; their `LinkDown` events follow.
     pub(crate) fn set_identity(&self, me: Member) {
         self.hub.set_identity(me);
     }
 
-    /// Makes a link to the node at `addr`. Returns when the link is up and `LinkUp` was delivered.
+    /// Connects to the node at `addr`. Returns when the link is up and `LinkUp` has been delivered.
     ///
-    /// `expect` is a full name, or only the part before its `@`. If the link is up already, this returns at once.
-    /// Concurrent dials to the same target share one attempt.
+    /// `expect` is a full name, or only the text before its `@`. If the link is already up, this
+    /// returns at once. Concurrent dials to the same target share one attempt.
     ///
     /// # Errors
     /// See [`DialError`].
@@ -186,7 +191,7 @@ impl Net {
         dial::dial(&self.hub, &self.dials, expect, addr).await
     }
 
-    /// Asks which node answers at `addr`, without making a link.
+    /// Finds out which node answers at `addr`, without creating a link.
     ///
     /// # Errors
     /// See [`DialError`].
@@ -194,19 +199,19 @@ impl Net {
         dial::identify(&self.hub, addr).await
     }
 
-    /// The linked nodes that a user can mean by `name`, which is whole or short.
+    /// Returns the linked nodes that match `name`, which is a full or a short name.
     ///
     /// # Errors
-    /// Why there is no link, if this node looks for such a node in vain.
+    /// The reason why there is no link, if dials to such a node are failing.
     pub(crate) fn find(&self, name: &str) -> Result<Vec<NodeName>, String> {
         ask::find(&self.hub, name)
     }
 
-    /// Has the [`Answerer`] of a linked node answer a question, and writes the answer to `to`. If the answer breaks off, `to` gets only
-    /// the beginning.
+    /// Sends a request to the [`Answerer`] of a linked node, and streams the response to `to`. If
+    /// the connection breaks, `to` gets a truncated response.
     ///
     /// # Errors
-    /// See [`AskError`]. Then `to` has nothing.
+    /// See [`AskError`]. Nothing has then been written to `to`.
     pub(crate) async fn ask<W: AsyncWrite + Unpin>(
         &self,
         name: &NodeName,
@@ -216,12 +221,13 @@ impl Net {
         ask::ask(&self.hub, name, question, to).await
     }
 
-    /// Lets other nodes ask this one, as long as `answerer` lives.
+    /// Serves the requests that other nodes proxy to this one, as long as `answerer` is alive.
     pub(crate) fn answer_with(&self, answerer: &Arc<Answerer>) {
         self.hub.set_answerer(answerer);
     }
 
-    /// The message that this node's guardian sends to the members when this process has ended.
+    /// Builds the death notice that this node's guardian sends to the members when this process has
+    /// ended.
     pub(crate) fn obituary(&self, me: &NodeId) -> Option<Vec<u8>> {
         obituary::write(&self.hub.config.cookie, me).ok()
     }
@@ -232,7 +238,8 @@ impl Net {
         self.hub.config.cookie.has(secret)
     }
 
-    /// Notes that the peer that names `named` is also meant by `addr`. So it is looked for where it was seen.
+    /// Records that `addr` is an alias of the peer that advertises `named`, so dials to `addr` also
+    /// try the address where that peer was seen.
     pub(crate) fn seen_alike(&self, addr: &str, named: &str) {
         if let Some(seen) = self.hub.seen.at(named)
             && addr != named
@@ -241,22 +248,25 @@ impl Net {
         }
     }
 
-    /// The addresses at which the peer that names `addr` may be reached.
+    /// The addresses at which the peer that advertises `addr` may be reachable.
     pub(crate) fn addresses(&self, addr: &str) -> impl Iterator<Item = String> + use<> {
         let seen = self.hub.seen.at(addr).map(|seen| seen.to_string());
         let seen = seen.filter(|seen| seen != addr);
         std::iter::once(addr.to_owned()).chain(seen)
     }
 
-    /// Closes the link to that life of a peer. Frames that still arrive on it are dropped; `LinkDown` follows.
+    /// Closes the link to that incarnation of a peer. Frames that still arrive on it are dropped,
+    /// and `LinkDown` follows.
     pub(crate) fn hangup(&self, peer: &NodeId) {
         self.hub.hang_up(peer);
     }
 
-    /// Sends a frame to a linked peer. A small frame may overtake a large one. Those that are on their way when the link ends are lost.
+    /// Sends a frame to a linked peer. A small frame may overtake a large one. Frames in flight are
+    /// lost when the link ends.
     ///
-    /// Returns false if the frame is not queued: there is no link, or the frame is longer than [`PAYLOAD_MAX`], or too much
-    /// waits for the peer (64 MiB). In the last case the link ends; see [`has_room`](Self::has_room).
+    /// Returns false if the frame is not queued: there is no link, the frame is longer than
+    /// [`PAYLOAD_MAX`], or the send queue is full (64 MiB). A full queue also ends the link; use
+    /// [`has_room`](Self::has_room) for backpressure.
     pub(crate) fn send(&self, to: &NodeId, lane: usize, ties: Ties, bytes: Vec<u8>) -> bool {
         if bytes.len() > PAYLOAD_MAX {
             log::error!(node = %self.hub.name, peer = %to, "a frame of {} bytes is not sent: the limit is {PAYLOAD_MAX}", bytes.len());
@@ -265,28 +275,30 @@ impl Net {
         self.hub.send(to, lane, ties, bytes)
     }
 
-    /// Whether the queue to that peer is short enough for more frames.
+    /// Backpressure: whether the send queue to that peer is short enough for more frames.
     pub(crate) fn has_room(&self, to: &NodeId) -> bool {
         self.hub.has_room(to)
     }
 
-    /// What watches the links, if it is asked to look again and again.
+    /// Creates the path monitor. The caller must run its check periodically.
     pub(crate) fn vigil(&self) -> Vigil {
         Vigil::new(&self.hub)
     }
 
-    /// Whether a part may now send a frame that [asks](Ties::asks) to that peer. If not, [`Event::MayAsk`] says when it may.
+    /// Whether a shard may now send an [ack-eliciting](Ties::asks) frame to that peer. If not,
+    /// [`Event::MayAsk`] reports when it may.
     pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
         self.hub.may_ask(to, lane)
     }
 
-    /// Notes that a part no longer waits for that peer's answer. Then the other parts need not wait for it either.
+    /// Records that a shard no longer waits for that peer's acknowledgement, so that the other
+    /// shards need not wait for it either.
     pub(crate) fn give_up(&self, to: &NodeId, lane: usize) {
         self.hub.give_up(to, lane);
     }
 
-    /// Notes that a part has nothing to send to that peer after its answer. Then the frames of other parts need not
-    /// wait for this part.
+    /// Records that a shard has nothing to send after that peer's acknowledgement, so that the
+    /// frames of other shards need not wait for it.
     pub(crate) fn pass(&self, to: &NodeId, lane: usize) {
         self.hub.pass(to, lane);
     }
@@ -297,7 +309,7 @@ impl Net {
         self.counters().malformed
     }
 
-    /// Counts a message that can be decoded but that no node of ours sends. Returns the new count.
+    /// Counts a message that can be decoded, but that no correct node sends. Returns the new count.
     pub(crate) fn count_implausible(&self) -> u64 {
         counters::count(&self.hub.tally.implausible);
         self.counters().implausible
@@ -308,14 +320,15 @@ impl Net {
         self.hub.tally.read()
     }
 
-    /// Stops listening, writes what was sent before, and ends all links.
+    /// Shuts down gracefully: stops listening, flushes the queued frames, and ends all links.
     ///
-    /// Each peer reads all that was written, then the end of the stream. By then our port refuses connections.
+    /// Each peer reads everything that was written, and then EOF. By then our port refuses
+    /// connections.
     pub(crate) async fn stop(&self) {
         self.end(|link| link.out.finish()).await;
     }
 
-    /// Ends like the network of a killed process: at once, whatever waits to be written.
+    /// Simulates a killed process: ends all links at once, and drops the queued frames.
     pub(crate) async fn crash(&self) {
         self.end(Link::close).await;
     }

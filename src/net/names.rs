@@ -1,4 +1,4 @@
-//! The names of nodes: `NAME[@HOST[:PORT]]`.
+//! Parses, validates and matches node names: `NAME[@HOST[:PORT]]`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -8,22 +8,22 @@ use crate::protocol::types::NodeName;
 const NAME_MAX: usize = 64;
 /// The longest `HOST`: as in DNS.
 const HOST_MAX: usize = 253;
-/// The longest `NAME@HOST` of a node. It fits into the name of a file, which has an ending.
+/// The longest `NAME@HOST` of a node. It must fit into a file name, together with an extension.
 const NODE_MAX: usize = 249;
 
-/// A node as an operator or a program names it.
+/// A node as an operator or an application names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerSpec {
-    /// The part before the `@`.
+    /// The text before the `@`.
     pub(crate) name: String,
-    /// The part after it, without the brackets of an IPv6 address.
+    /// The text after the `@`, without the port and without the brackets of an IPv6 address.
     pub(crate) host: Option<String>,
     /// The port, if given.
     pub(crate) port: Option<u16>,
 }
 
 impl PeerSpec {
-    /// Reads `NAME[@HOST[:PORT]]`.
+    /// Parses `NAME[@HOST[:PORT]]`.
     ///
     /// # Errors
     /// What is wrong, for [`crate::StartError::Name`] and the like.
@@ -49,7 +49,7 @@ impl PeerSpec {
         })
     }
 
-    /// The full name of a node of this machine: without a host, the machine's short host name.
+    /// The full node name. The host defaults to this machine's short host name.
     pub(crate) fn node_name(&self) -> NodeName {
         let host = self.host.clone().unwrap_or_else(short_host);
         let host = if host.contains(':') {
@@ -60,7 +60,7 @@ impl PeerSpec {
         NodeName::new(format!("{}@{host}", self.name))
     }
 
-    /// Whether only the registry of this machine knows where that node is.
+    /// Whether the node's address can come only from this machine's registry.
     pub(crate) fn is_registered(&self) -> bool {
         self.is_local() && self.port.is_none()
     }
@@ -70,7 +70,8 @@ impl PeerSpec {
         let host = name.as_str().split('@').nth(1).unwrap_or_default();
         let same_host = match self.host.as_deref() {
             None => true,
-            // The list may have the full name of a host that calls itself by its first part only, or the other way round.
+            // The list may have a host's fully qualified name while the host uses only its first
+            // label, or the other way round.
             Some(ours) => {
                 let begins = |long: &str, short: &str| {
                     let (begin, rest) = long.split_at_checked(short.len()).unwrap_or_default();
@@ -111,8 +112,8 @@ pub(crate) fn short_host() -> String {
     }
 }
 
-/// Whether a node called `name` is the expected one: the same full name, or the same part before the `@` if
-/// nothing more is expected.
+/// Whether a node called `name` is the expected one. `expect` is a full name, or only the text
+/// before the `@`.
 pub(crate) fn matches(expect: &str, name: &NodeName) -> bool {
     match expect.split_once('@') {
         Some(_) => name.is_called(expect),
@@ -131,7 +132,7 @@ pub(crate) fn valid_address(addr: &str) -> bool {
     parse_host(addr).is_ok_and(|(_, port)| port.is_some_and(|port| port != 0))
 }
 
-/// Reads `HOST` or `HOST:PORT`.
+/// Parses `HOST` or `HOST:PORT`.
 pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static str> {
     const BAD_HOST: &str =
         "a host is a name, an IPv4 address, or an IPv6 address in brackets, then perhaps ':PORT'";

@@ -1,15 +1,16 @@
-//! Encrypted connections: the [Noise protocol](https://noiseprotocol.org) with keys of their own for each connection. There is no
-//! certificate, no file, no option.
+//! Transport encryption: the [Noise protocol](https://noiseprotocol.org), with ephemeral keys for
+//! each connection. There are no certificates, key files or options.
 //!
 //! ```text
 //!   initiator                        acceptor
-//!     MARK, a new key      ─────▶
-//!                          ◀─────   MARK, a new key, sealed     from here on both have the same secret
-//!     records: length u16, sealed bytes
+//!     MARK, ephemeral key  ─────▶
+//!                          ◀─────   MARK, ephemeral key, tag     both now share a secret
+//!     records: length u16, ciphertext
 //! ```
-//! Noise alone proves nothing here, since anybody can make such keys. Each connection comes with its [`Binding`], which is equal at
-//! its two ends and different for any two connections. The [handshake](super::handshake) proves the cookie over it, so that nobody
-//! can stand in between.
+//! Noise alone authenticates nobody here, since anyone can generate such keys. Each connection has
+//! a channel [`Binding`], which is equal at its two ends and differs between any two connections.
+//! The [handshake](super::handshake) proves the cookie over the binding, which rules out a man in
+//! the middle.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -19,36 +20,37 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::refusal::Ended;
 
-/// The first bytes of each direction. The first one is that of TLS, which release 0.1.0 speaks: so a node of that release answers
-/// with an alert, and we can say what it is.
+/// The magic bytes that begin each direction. The first byte is that of TLS, which release 0.1.0
+/// speaks. So a node of that release answers with an alert, and we can report what it is.
 pub(super) const MARK: [u8; 2] = [0x16, b's'];
 /// The first bytes of a TLS client.
 pub(super) const TLS_HELLO: [u8; 2] = [0x16, 3];
-/// The first bytes by which TLS reports an error.
+/// The first bytes of a TLS alert.
 const TLS_ALERT: [u8; 2] = [0x15, 3];
-/// What tells a TLS client that we do not speak its version: a fatal alert (RFC 8446, section 6).
+/// The fatal TLS alert for an unsupported protocol version (RFC 8446, section 6).
 const TLS_NEVER: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
-/// The most bytes that we read of a TLS client's first message.
+/// How many bytes of a TLS client's first message we read at most.
 const TLS_HELLO_MAX: u64 = 4096;
 
 const PATTERN: &str = "Noise_NN_25519_AESGCM_SHA256";
-/// Both ends mix this into their keys, so that no other protocol has them.
+/// Both ends mix this into their keys, for domain separation from other protocols.
 const PROLOGUE: &[u8] = b"statekeeper";
 /// The lengths of the two messages of the pattern.
 const FIRST_BYTES: usize = 32;
 const SECOND_BYTES: usize = 48;
 
-/// The bytes before the sealed ones of a record.
+/// The size of a record's length prefix.
 pub(super) const HEAD_BYTES: usize = 2;
-/// The bytes by which a record proves that nobody has changed it.
+/// The size of a record's authentication tag.
 const TAG_BYTES: usize = 16;
-/// The most bytes that one record can carry.
+/// The maximum plaintext of one record.
 pub(super) const PLAIN_MAX: usize = u16::MAX as usize - TAG_BYTES;
-/// How many records are sealed with one key. TLS 1.3 allows 2^24.5 records of 16 KiB for AES-GCM (RFC 8446, section 5.5). Ours are
-/// four times as long, so 2^22.5 would do. In tests, keys are renewed all the time.
+/// The rekeying interval, in records. TLS 1.3 allows 2^24.5 records of 16 KiB for AES-GCM (RFC
+/// 8446, section 5.5). Ours are four times as long, so 2^22.5 would do. Tests rekey all the time.
 const KEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
 
-/// Names one connection: the hash of all that was said until both ends had the same secret.
+/// The channel binding, which identifies one connection: the hash of the Noise handshake's
+/// transcript.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Binding(pub(super) [u8; 32]);
 
@@ -60,7 +62,7 @@ pub(super) struct Channel<S> {
     pub(super) opener: Opener,
 }
 
-/// Encrypts a connection that this side has made.
+/// Runs the Noise handshake on an outbound connection.
 pub(super) async fn connect<S>(mut io: S) -> Result<(Channel<S>, Binding), Ended>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -86,7 +88,8 @@ where
     Channel::new(io, noise)
 }
 
-/// Encrypts a connection that the other side has made, and that has begun with [`MARK`]. The caller limits the time.
+/// Runs the Noise handshake on an inbound connection, whose [`MARK`] has been read. The caller sets
+/// the timeout.
 pub(super) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), Ended>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -115,12 +118,13 @@ fn begin(
     builder.and_then(build).map_err(io::Error::other)
 }
 
-/// Tells a TLS client that we never speak its version.
+/// Rejects a TLS client with a protocol version alert.
 pub(super) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) -> Ended {
-    // The client is refused, even if it does not hear the reason.
+    // The client is refused, even if the alert does not arrive.
     let _ = io.write_all(&TLS_NEVER).await;
     let _ = io.shutdown().await;
-    // If we closed the connection before we had read all, the client would lose the alert. The caller limits the time.
+    // If we closed the connection with unread bytes, the client would lose the alert. The caller
+    // sets the timeout.
     let mut rest = io.take(TLS_HELLO_MAX);
     let _ = tokio::io::copy(&mut rest, &mut tokio::io::sink()).await;
     Ended::Tls
@@ -150,7 +154,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
         self.io.flush().await
     }
 
-    /// Receives a message. None if it is longer than `most`, or if nobody who has the keys has sent it.
+    /// Receives a message. None if it is longer than `most`, or fails authentication.
     pub(super) async fn receive(&mut self, most: usize) -> io::Result<Option<Vec<u8>>> {
         let length = usize::from(self.io.read_u16().await?);
         if length > most + TAG_BYTES {
@@ -166,33 +170,35 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     }
 }
 
-/// The keys of both directions. They are locked for writing only when one of them is renewed, so that both directions work at once.
+/// The keys of both directions. The write lock is taken only for rekeying, so that both directions
+/// work concurrently.
 type Keys = Arc<RwLock<StatelessTransportState>>;
 
-/// Seals what this side sends.
+/// Encrypts the records that this side sends.
 #[derive(Debug)]
 pub(super) struct Sealer {
     keys: Keys,
-    /// How many records it has sealed.
+    /// The number of records encrypted, which is also the next nonce.
     sealed: u64,
 }
 
-/// Opens what the other side has sealed.
+/// Decrypts and authenticates the records that the other side sends.
 #[derive(Debug)]
 pub(super) struct Opener {
     keys: Keys,
-    /// How many records it has opened.
+    /// The number of records decrypted, which is also the next nonce.
     opened: u64,
 }
 
 impl Sealer {
-    /// Makes the next record one that the other side does not expect.
+    /// Skips a nonce, so that the other side rejects the next record.
     #[cfg(test)]
     pub(super) fn skip(&mut self) {
         self.sealed += 1;
     }
 
-    /// Appends a record with these bytes, at most [`PLAIN_MAX`]. Records must be sent in the order in which they were sealed.
+    /// Appends a record with this plaintext, of at most [`PLAIN_MAX`] bytes. Records must be sent
+    /// in the order in which they were encrypted.
     pub(super) fn seal(&mut self, plain: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
         let (begin, length) = (to.len(), plain.len() + TAG_BYTES);
         let head = u16::try_from(length).map_err(io::Error::other)?;
@@ -214,10 +220,11 @@ impl Sealer {
 }
 
 impl Opener {
-    /// Opens the bytes of a record without its head. `plain` needs as much room as they have. Returns how many bytes it has put there.
+    /// Decrypts a record, given without its length prefix. `plain` must be as long as `sealed`.
+    /// Returns the length of the plaintext.
     ///
     /// # Errors
-    /// If these are not the bytes that the other side has sealed next.
+    /// The record is forged, damaged or out of sequence.
     pub(super) fn open(&mut self, sealed: &[u8], plain: &mut [u8]) -> io::Result<usize> {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         let length = keys.read_message(self.opened, sealed, plain);
@@ -233,7 +240,7 @@ impl Opener {
     }
 }
 
-/// Two ends of an encrypted connection.
+/// Creates the two ends of an encrypted connection.
 #[cfg(test)]
 pub(super) async fn pair<S>(ours: S, theirs: S) -> (Channel<S>, Channel<S>)
 where

@@ -1,4 +1,4 @@
-//! Checks who gets an encrypted connection, and the renewal of keys.
+//! Tests of who gets an encrypted connection, and of rekeying.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,13 +48,15 @@ async fn serve(listener: TcpListener) -> Result<(), Ended> {
     handshake::answer(&mut channel, &cookie, &face("bob@h", 2), &request, &no).await
 }
 
-/// Stands between an initiator and an acceptor, with an encrypted connection to each, and passes on what they say.
+/// Acts as a man in the middle: has an encrypted connection to each side, and forwards their
+/// messages.
 async fn relay(victim: TcpListener, target: SocketAddr) -> Result<(), Ended> {
     let inner = async { connect(TcpStream::connect(target).await?).await };
     let (outer, inner) = tokio::join!(answer(victim), inner);
     let ((mut outer, one), (mut inner, two)) = (outer?, inner?);
     assert_ne!(one, two);
-    // Both directions take turns in a handshake. The relay ends when one of the two nodes hangs up.
+    // The two directions alternate in a handshake. The loop ends when one of the two nodes
+    // disconnects.
     loop {
         let said = outer.receive(PLAIN_MAX).await?.expect("a message");
         inner.send(&said).await?;
@@ -91,7 +93,7 @@ async fn a_relay_that_copies_bytes_does_no_harm() {
     assert!(ours.is_ok(), "{ours:?}");
 }
 
-/// Runs the handshake of a TLS program on a socket, as a node of release 0.1.0 does. Returns how it fails.
+/// Runs a TLS handshake on a socket, as a node of release 0.1.0 does. Returns how it fails.
 async fn speak_tls(mut socket: TcpStream, tls: impl Into<Connection>) -> Error {
     let mut tls = tls.into();
     loop {
@@ -168,7 +170,7 @@ async fn what_does_not_answer_as_a_node_is_none() {
 async fn each_key_seals_only_so_many_records() {
     let (one, two) = duplex(4096);
     let (mut ours, mut theirs) = pair(one, two).await;
-    // Whatever is sealed twice with one key and one number is the same.
+    // The same plaintext, key and nonce give the same ciphertext, so a change shows a new key.
     let sealed = |channel: &Channel<_>| {
         let mut sealed = [0; 1 + TAG_BYTES];
         let keys = channel.sealer.keys.read().unwrap();

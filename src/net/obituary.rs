@@ -1,10 +1,13 @@
-//! Obituaries: by them a guardian tells the other nodes that the process of its node has ended.
+//! Death notices: the message by which a guardian notifies the other nodes that its node's process
+//! has ended.
 //!
 //! ```text
-//!   guardian: length u16, OBITUARY, who + proof("obituary")     acceptor: one byte, when it has told the node
+//!   guardian: length u16, the tag byte, node id + proof("obituary")
+//!   acceptor: one byte, after it has notified its node
 //! ```
-//! An obituary needs no encryption: the end of a life stays true, however often somebody repeats the message. It begins with its
-//! length, which is too short to be taken for the [mark](super::noise::MARK) of a node.
+//! A death notice needs no encryption, and a replay is harmless: an incarnation that has ended
+//! stays ended. The notice begins with its length, which is too small to be mistaken for a node's
+//! [magic bytes](super::noise::MARK).
 
 use std::io;
 
@@ -15,12 +18,13 @@ use super::refusal::{Ended, Refusal};
 use crate::protocol::growing;
 use crate::protocol::types::NodeId;
 
-/// The longest one: a name, a number, and a proof for each secret.
+/// The maximum size of a notice: a name, an incarnation, and an HMAC for each secret.
 const BYTES_MAX: usize = 1024;
-/// The byte after the length.
+/// The tag byte after the length.
 const OBITUARY: u8 = 8;
 
-/// The message for the end of that life. Anybody who has these bytes can send them, so we give them only to that node's own guardian.
+/// Builds the death notice of that incarnation. Anyone who has these bytes can send them, so only
+/// that node's own guardian gets them.
 pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     growing::write(who, &mut body).map_err(io::Error::other)?;
@@ -29,7 +33,8 @@ pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
     Ok([&length.to_be_bytes()[..], &[OBITUARY], &signed].concat())
 }
 
-/// Receives the rest of an obituary after its length. Returns whose life has ended.
+/// Receives and verifies a death notice whose length has been read. Returns the incarnation that
+/// has ended.
 pub(super) async fn receive<S>(
     io: &mut S,
     length: [u8; 2],
@@ -58,7 +63,7 @@ mod tests {
 
     use super::*;
 
-    /// Has an acceptor read these bytes.
+    /// Reads these bytes as an acceptor would.
     async fn opened(bytes: &[u8]) -> Result<NodeId, Ended> {
         let (length, mut rest) = bytes.split_first_chunk().unwrap();
         receive(&mut rest, *length, &Cookie::of(b"secret")).await
@@ -75,7 +80,8 @@ mod tests {
     }
 
     proptest! {
-        /// Otherwise an obituary of one life could be changed into that of another life or another node.
+        /// Otherwise the death notice of one incarnation could be changed into that of another
+        /// incarnation or node.
         #[test]
         fn an_obituary_that_was_touched_is_none(at in 0_usize..80, with in 1_u8..) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

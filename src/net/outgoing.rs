@@ -1,18 +1,20 @@
-//! Decides who writes to the socket of a link, and when.
+//! The send side of a link: decides which thread writes to the socket, and when. It combines inline
+//! writes, for low latency, with write coalescing.
 //!
 //! ```text
-//!   Free ──somebody adds a frame──▶ Taken ──all is written──▶ Free
+//!   Free ──a thread adds a frame──▶ Taken ──all is written──▶ Free
 //!    │                              ▲ │ ▲
-//!    │ others follow                │ │ │ the socket has room: the writer's task goes on
+//!    │ more shards are expected     │ │ │ the socket has room: the writer task resumes
 //!    ▼                              │ ▼ │
 //!   Soon ──the last of them, or ────┘ Blocked: the socket is full
-//!          the writer's task
+//!          the writer task
 //! ```
-//! The thread that adds a frame also writes it to the socket, at once. If another thread is writing already, that thread writes
-//! the new frame as well. So a lone frame waits for no task. If other parts are about to send their frames ([`Groups`] knows),
-//! the frame waits for the last of them, or until they have had time to send. So frames that belong together leave together.
+//! The thread that adds a frame also writes it to the socket, at once. If another thread is already
+//! writing, that thread writes the new frame as well. So a lone frame waits for no task. If
+//! [`Groups`] expects frames from other shards, the frame waits for the last of them, or until they
+//! have had time to send. So frames that belong together leave together.
 //!
-//! Whoever has the [`WriteHalf`] has the turn, so nobody else can write.
+//! Owning the [`WriteHalf`] is what gives a thread the turn, so no other thread can write.
 
 use std::mem::replace;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,11 +27,13 @@ use super::halves::WriteHalf;
 use super::queue::Queue;
 use crate::sync::lock;
 
-/// How many records a thread writes in one turn, since others may add frames meanwhile. Then the writer's task goes on.
+/// How many records a thread writes in one turn, since others may keep adding frames. Then the
+/// writer task takes over.
 const ROUNDS_MAX: usize = 4;
-/// A frame with more bytes than these usually carries more than one message.
+/// A frame larger than this usually carries more than one message.
 const LONE_BYTES: usize = 96;
-/// How often the writer's task yields to the expected parts before it writes without their frames.
+/// The coalescing delay: how often the writer task yields to the expected shards before it writes
+/// without their frames.
 const TURNS_MAX: usize = 4;
 
 /// Why a frame was not queued.
@@ -37,7 +41,7 @@ const TURNS_MAX: usize = 4;
 pub(super) enum Untaken {
     /// The link is not up.
     Closed,
-    /// Too much waits.
+    /// The send queue is full.
     Full,
 }
 
@@ -45,35 +49,35 @@ pub(super) enum Untaken {
 enum Turn {
     /// Any thread that has a frame.
     Free(WriteHalf),
-    /// The thread that is writing now, or the writer's task while it waits for the socket.
+    /// The thread that is writing now, or the writer task while it waits for the socket.
     Taken,
-    /// The writer's task, when the socket has room.
+    /// The writer task, when the socket has room.
     Blocked(WriteHalf),
-    /// The last of the expected parts, or the writer's task when these parts have had time to send.
+    /// The last of the expected shards, or the writer task when these shards have had time to send.
     Soon(WriteHalf),
     /// Nobody: the link is not up yet, or no longer.
     Closed,
 }
 
-/// What leaves on one link.
+/// The send side of one link.
 pub(super) struct Outgoing {
     state: Mutex<State>,
-    /// Wakes the writer's task when it has the turn, or when the link is closed.
+    /// Wakes the writer task when it has the turn, or when the link is closed.
     task: Notify,
 }
 
 struct State {
     turn: Turn,
-    /// A [`Held`] exists. Dropping it writes the queue.
+    /// Whether a [`Held`] exists. Dropping it flushes the queue.
     is_held: bool,
-    /// Nothing more is added. The stream ends when all is written.
+    /// No more frames are accepted. The stream ends when the queue is flushed.
     is_ending: bool,
     queue: Queue,
     groups: Groups,
 }
 
 impl Outgoing {
-    /// A closed one.
+    /// Creates a send side that is still closed.
     pub(super) fn new() -> Arc<Self> {
         let state = State {
             turn: Turn::Closed,
@@ -88,27 +92,28 @@ impl Outgoing {
         })
     }
 
-    /// Opens it: from now on everybody may send. Spawns the writer's task, which writes when no other thread can.
-    /// [`close`](Self::close) ends the task.
+    /// Opens the send side, so that any thread may send. Spawns the writer task, which writes when
+    /// no other thread can. [`close`](Self::close) ends the task.
     pub(super) fn open(self: &Arc<Self>, socket: WriteHalf) {
         lock(&self.state).turn = Turn::Free(socket);
         tokio::spawn(Arc::clone(self).run());
     }
 
-    /// Refuses further frames, drops those that wait, and ends the stream.
+    /// Refuses further frames, drops the queued ones, and ends the stream.
     pub(super) fn close(&self) {
         lock(&self.state).close();
         self.task.notify_one();
     }
 
-    /// Refuses further frames, and ends the stream when those that wait are written.
+    /// Refuses further frames, and ends the stream when the queue is flushed.
     pub(super) fn finish(&self) {
         let mut state = lock(&self.state);
         state.is_ending = true;
         self.write_or_wait(state, false);
     }
 
-    /// Whether a part may send a frame that asks. If not, [`arrived`](Self::arrived) says when it may.
+    /// Whether a shard may send an ack-eliciting frame. If not, [`arrived`](Self::arrived) reports
+    /// when it may.
     pub(super) fn may_ask(&self, lane: usize) -> bool {
         lock(&self.state).groups.may_ask(lane)
     }
@@ -122,7 +127,8 @@ impl Outgoing {
         if !state.queue.has_place_for(body.len()) {
             return Err(Untaken::Full);
         }
-        // Such a frame carries one part's replies to many requests: other parts are about to send theirs.
+        // Such a frame carries one shard's replies to many requests, so other shards are about to
+        // send theirs.
         let has_others = body.len() > LONE_BYTES && ties == Ties::default();
         state.queue.add(lane, ties, body);
         state.groups.sends(lane, ties);
@@ -130,7 +136,8 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Adds bytes of a stream. They do not overtake each other, and have the window of their lane.
+    /// Adds bytes of a stream. They stay in order, and are subject to their lane's flow control
+    /// window.
     #[cfg(feature = "ractor_cluster")]
     pub(super) fn stream(&self, lane: usize, bytes: Vec<u8>) {
         let mut state = lock(&self.state);
@@ -140,7 +147,7 @@ impl Outgoing {
         }
     }
 
-    /// Notes that a part has nothing to send, so that other frames need not wait for it.
+    /// Records that a shard has nothing to send, so that other frames need not wait for it.
     pub(super) fn pass(&self, lane: usize) {
         let mut state = lock(&self.state);
         state.groups.sends(lane, Ties::default());
@@ -149,12 +156,13 @@ impl Outgoing {
         }
     }
 
-    /// Notes frames that arrived from the peer. Returns the parts that waited for others and may ask now.
+    /// Records frames that arrived from the peer. Returns the shards that waited for others, and
+    /// may send now.
     pub(super) fn arrived(&self, frames: impl Iterator<Item = (usize, Ties)>) -> Lanes {
         lock(&self.state).groups.arrived(frames)
     }
 
-    /// Notes that this side has read so many bytes of pieces, so that the peer may send more.
+    /// Grants the peer flow control credit for bytes of pieces that this side has read.
     pub(super) fn grant(&self, lane: usize, bytes: usize) {
         let mut state = lock(&self.state);
         if state.queue.grant(lane, bytes) {
@@ -162,32 +170,33 @@ impl Outgoing {
         }
     }
 
-    /// Sends more pieces, since the peer has read so many bytes of them.
+    /// Adds flow control credit from the peer, and sends more pieces.
     pub(super) fn credit(&self, lane: usize, bytes: usize) {
         let mut state = lock(&self.state);
         state.queue.credit(lane, bytes);
         self.write_or_wait(state, false);
     }
 
-    /// Makes frames wait for each other until the returned guard is dropped.
+    /// Corks the socket: frames are only queued until the returned guard is dropped.
     pub(super) fn hold(&self) -> Held<'_> {
         lock(&self.state).is_held = true;
         Held(self)
     }
 
-    /// Whether the queue is short enough for more frames.
+    /// Backpressure: whether the queue is short enough for more frames.
     pub(super) fn has_room(&self) -> bool {
         lock(&self.state).queue.has_room()
     }
 
-    /// Writes the queue, unless another thread does, or other parts are about to add frames to it.
+    /// Flushes the queue, unless another thread is writing, or other shards are about to add
+    /// frames.
     fn write_or_wait(&self, mut state: MutexGuard<'_, State>, has_others: bool) {
         let is_whole = state.groups.is_whole() && !has_others && !state.is_held;
         match replace(&mut state.turn, Turn::Taken) {
             Turn::Free(socket) | Turn::Soon(socket) if is_whole => self.write(state, socket),
             Turn::Free(socket) => {
                 state.turn = Turn::Soon(socket);
-                // The guard of `hold` writes the queue when it is dropped.
+                // The guard of `hold` flushes the queue when it is dropped.
                 if !state.is_held {
                     drop(state);
                     self.task.notify_one();
@@ -217,7 +226,7 @@ impl Outgoing {
                 _ if matches!(state.turn, Turn::Closed) => return,
                 Ok(true) => {}
                 Ok(false) => break,
-                // The reader of the socket reaches its end, too, and ends the link.
+                // The socket's reader sees the failure, too, and ends the link.
                 Err(_) => return state.close(),
             }
         }
@@ -226,7 +235,7 @@ impl Outgoing {
         self.task.notify_one();
     }
 
-    /// The writer's task.
+    /// The writer task.
     async fn run(self: Arc<Self>) {
         loop {
             let blocked = {
@@ -285,7 +294,7 @@ impl Outgoing {
     }
 }
 
-/// While this guard exists, frames wait. When it is dropped, they leave together.
+/// A cork: while this guard exists, frames are queued. When it is dropped, they leave together.
 pub(super) struct Held<'a>(&'a Outgoing);
 
 impl Drop for Held<'_> {
@@ -293,7 +302,8 @@ impl Drop for Held<'_> {
         let mut state = lock(&self.0.state);
         state.is_held = false;
         match replace(&mut state.turn, Turn::Taken) {
-            // As if the frames were added only now: if others are expected, the writer's task has to wait for them.
+            // Act as if the frames were added only now: if more are expected, the writer task has
+            // to wait for them.
             Turn::Soon(socket) => {
                 state.turn = Turn::Free(socket);
                 self.0.write_or_wait(state, false);

@@ -1,4 +1,4 @@
-//! Checks what is written to a socket, in which order, and what waits meanwhile.
+//! Tests of what is written to a socket, in which order, and what stays queued meanwhile.
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -15,15 +15,15 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// The other end of a link.
 struct Peer {
     read: ReadHalf,
-    /// What has arrived in pieces, by lane.
+    /// The payloads being reassembled, by lane.
     large: [Vec<u8>; 4],
-    /// What has arrived and was not asked for yet.
+    /// The frames that have arrived, and that the test has not taken yet.
     frames: Vec<(usize, Vec<u8>)>,
     _write: WriteHalf,
 }
 
 impl Peer {
-    /// Reads a frame. Credits the pieces at once, as the peer's reader would.
+    /// Reads a frame. Grants credit for pieces at once, as the peer's reader would.
     async fn next(&mut self, out: &Outgoing) -> (usize, Vec<u8>) {
         while self.frames.is_empty() {
             let filled = timeout(LIMIT, poll_fn(|cx| self.read.poll_fill(cx))).await;
@@ -47,7 +47,7 @@ impl Peer {
         self.frames.remove(0)
     }
 
-    /// Whether nothing more comes.
+    /// Waits for the end of the stream.
     async fn has_ended(mut self) -> bool {
         while let Ok(true) = timeout(LIMIT, poll_fn(|cx| self.read.poll_fill(cx)))
             .await
@@ -59,7 +59,7 @@ impl Peer {
     }
 }
 
-/// A queue with a socket, and the other end of the connection.
+/// Creates a send side with a socket, and the other end of the connection.
 async fn connected() -> (Arc<Outgoing>, Peer, ReadHalf) {
     let (ours, theirs) = halves::sockets().await;
     let (read, write) = halves::split(ours);
@@ -75,7 +75,7 @@ async fn connected() -> (Arc<Outgoing>, Peer, ReadHalf) {
     (out, peer, read)
 }
 
-/// Whether all was written.
+/// Whether the queue is flushed.
 fn is_idle(out: &Outgoing) -> bool {
     let state = lock(&out.state);
     state.queue.is_empty() && matches!(state.turn, Turn::Free(_))
@@ -182,7 +182,7 @@ async fn what_is_sent_while_it_is_held_leaves_at_the_end() {
     for n in [2, 3] {
         out.send(n, Ties::default(), vec![n as u8]).unwrap();
     }
-    // The writer's task does not write them either.
+    // The writer task does not write them either.
     tokio::task::yield_now().await;
     assert!(!is_idle(&out));
     drop(held);
@@ -208,7 +208,7 @@ async fn who_is_expected_and_does_not_come_is_not_waited_for() {
 async fn what_was_held_leaves_even_if_an_expected_part_never_comes() {
     let (out, mut theirs, _read) = connected().await;
     gets_ready(&out).await;
-    // The writer's task sleeps now.
+    // The writer task is idle now.
     tokio::task::yield_now().await;
     let both = [0, 1].map(|lane| (lane, ASKS));
     assert_eq!(out.arrived(both.into_iter()), 0);

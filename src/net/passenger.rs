@@ -1,13 +1,15 @@
-//! ractor_cluster as a passenger of our links: the ractor actors of users reach those of other nodes.
+//! Tunnels ractor_cluster through our links, so that an application's ractor actors reach those of
+//! other nodes.
 //!
 //! ```text
-//!   a user's actor ── its session with the peer ── pipe ── stream ── the peer's session ── a user's actor
+//!   ractor actor ── session with the peer ── pipe ── stream ── the peer's session ── ractor actor
 //! ```
-//! A session begins when one of the two nodes has an actor that other nodes can reach. It needs no port, no address, and no
-//! `NodeServer`: that would open a port, and choose between connections.
+//! A session begins when one of the two nodes has a remotable ractor actor. It needs no port, no
+//! address, and no `NodeServer`, which would open a port and arbitrate between connections.
 //!
-//! ractor's registries belong to the process. If several of its nodes had sessions, their members would come back to them as those of
-//! other nodes. So only the first node of a process has them. The others share its registries anyway.
+//! ractor's registries are global to the process. If several nodes of one process had sessions, the
+//! registered ractor actors would come back to them as remote ones. So only the first node of a
+//! process has the tunnel. The others share its registries anyway.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -24,16 +26,16 @@ use super::link::{Link, Stage};
 use super::stream::{PIPE, Stream};
 use crate::log;
 
-/// The sessions of one node.
+/// The tunnel of one node, which runs a ractor_cluster session on each link.
 #[derive(Debug)]
 pub(super) struct Passenger {
     lookout: ActorRef<Nothing>,
-    /// Whether this process has an actor that other nodes can reach.
+    /// Whether this process has a remotable ractor actor.
     is_wanted: watch::Receiver<bool>,
 }
 
 impl Passenger {
-    /// The sessions of this process. None if another node has them.
+    /// Starts the tunnel of this process. None if another node has it.
     pub(super) async fn board() -> Option<Self> {
         let claim = Claim::take()?;
         let (wanted, is_wanted) = watch::channel(false);
@@ -41,14 +43,15 @@ impl Passenger {
         Some(Self { lookout, is_wanted })
     }
 
-    /// Takes part in the stream of a link, and runs a session on it, until the link ends. `node` is unique in the cluster.
+    /// Joins the stream of a link, and runs a session on it until the link ends. `node` is unique
+    /// in the cluster.
     pub(super) fn ride(&self, node: String, link: Arc<Link>, lane: usize) {
         let mut is_wanted = self.is_wanted.clone();
         let mut stream = Stream::new(Arc::clone(&link.out), lane, &link.stream);
         tokio::spawn(async move {
             let wanted = async {
                 if is_wanted.wait_for(|is| *is).await.is_err() {
-                    // This node stops, and so does the link.
+                    // This node is stopping, and so is the link.
                     std::future::pending().await
                 }
             };
@@ -72,22 +75,23 @@ impl Passenger {
         });
     }
 
-    /// Lets that actor hear if the lookout ends: then no further session would begin.
+    /// Links the watcher to that supervisor. If the watcher ended unnoticed, no further session
+    /// would begin.
     pub(super) fn watch(&self, supervisor: ActorCell) {
         self.lookout.link(supervisor);
     }
 
-    /// Lets the next node that starts in this process have the sessions.
+    /// Releases the tunnel for the next node that starts in this process.
     pub(super) async fn leave(&self) {
         if let Some(supervisor) = self.lookout.try_get_supervisor() {
             self.lookout.unlink(supervisor);
         }
-        // It does nothing that could last or fail.
+        // The watcher does nothing that could block or fail.
         let _ = self.lookout.stop_and_wait(None, None).await;
     }
 }
 
-/// The claim of the only node of this process that has sessions.
+/// The exclusive claim of the one node of this process that has the tunnel.
 struct Claim;
 
 static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
@@ -95,7 +99,8 @@ static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 impl Claim {
     fn take() -> Option<Self> {
         if IS_CLAIMED.swap(true, Relaxed) {
-            // No `Claim` may be made here, not even by `then_some`: its drop would release the claim of the other node.
+            // No `Claim` may be created here, not even by `then_some`: dropping it would release
+            // the other node's claim.
             return None;
         }
         Some(Self)
@@ -108,13 +113,13 @@ impl Drop for Claim {
     }
 }
 
-/// The message of an actor that gets none.
+/// The message type of a ractor actor that gets no messages.
 #[derive(Debug)]
 enum Nothing {}
 
 impl ractor::Message for Nothing {}
 
-/// Looks out for the first actor of this process that other nodes can reach.
+/// Watches for the first remotable ractor actor of this process.
 struct Lookout;
 
 impl Actor for Lookout {
@@ -151,8 +156,9 @@ impl Actor for Lookout {
     }
 }
 
-/// Stands in for ractor_cluster's `NodeServer`, which a session asks one question. A link exists once, and its handshake has proven
-/// who is there. It ends with its session.
+/// A stub for ractor_cluster's `NodeServer`. A session asks it only whether the connection is a
+/// duplicate. It never is: each link is unique, and its handshake has authenticated the peer. The
+/// stub ends with its session.
 struct Attendant;
 
 impl Actor for Attendant {
@@ -182,13 +188,14 @@ impl Actor for Attendant {
     }
 }
 
-/// Begins a session on a pipe. Returns its attendant, and what ends with it. One of the two sides has dialled.
+/// Starts a session on a pipe. Returns its `NodeServer` stub, and a handle that completes when the
+/// stub ends. Exactly one of the two sides has dialled.
 async fn begin(
     node: &str,
     has_dialled: bool,
     pipe: DuplexStream,
 ) -> Result<(ActorRef<NodeServerMessage>, JoinHandle<()>), SpawnErr> {
-    /// Remote actors are known by the number of their session.
+    /// Remote ractor actors are identified by the number of their session.
     static SESSIONS: AtomicU64 = AtomicU64::new(1);
 
     let (attendant, ended) = Actor::spawn(None, Attendant, ()).await?;
@@ -199,7 +206,7 @@ async fn begin(
     let session = NodeSession::new(
         SESSIONS.fetch_add(1, Relaxed),
         !has_dialled,
-        // Our handshake has proven both ends.
+        // No cookie: our handshake has authenticated both ends.
         String::new(),
         attendant.clone(),
         name,
@@ -219,7 +226,8 @@ async fn begin(
 type New<T> =
     fn(u64, bool, String, ActorRef<NodeServerMessage>, T, NodeConnectionMode) -> NodeSession;
 
-/// Makes the message that carries a node's name. ractor_cluster does not export its type, so we infer it from `new`.
+/// Builds the message that carries a node's name. ractor_cluster does not export its type, so we
+/// infer it from `new`.
 fn filled<T: Default>(_: New<T>, fill: impl FnOnce(&mut T)) -> T {
     let mut message = T::default();
     fill(&mut message);

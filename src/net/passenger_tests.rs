@@ -1,4 +1,5 @@
-//! Two ends of a link in one process: its actors reach themselves through the link, as if they were on another node.
+//! Both ends of a link in one process: its ractor actors reach themselves through the tunnel, as if
+//! they were on another node.
 
 use std::time::Duration;
 
@@ -43,14 +44,14 @@ impl Actor for Echo {
     }
 }
 
-/// The members of the group that seem to be elsewhere.
+/// The members of the group that appear to be remote.
 fn remote() -> Vec<ActorRef<Ask>> {
     let members = pg::get_members(&"echo".to_owned()).into_iter();
     let remote = members.filter(|cell| !cell.get_id().is_local());
     remote.map(ActorRef::from).collect()
 }
 
-/// One end of a link.
+/// Creates one end of a link.
 fn end(
     name: &str,
     outbound: bool,
@@ -76,13 +77,14 @@ fn end(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remotable_actors_reach_each_other_while_there_is_a_link() {
     let passenger = loop {
-        // Another test may have a node.
+        // A node of another test may have the tunnel.
         match Passenger::board().await {
             Some(passenger) => break passenger,
             None => tokio::task::yield_now().await,
         }
     };
-    // A refusal must not release the claim. Else nodes of other tests get sessions, and their actors join our group.
+    // A refusal must not release the claim. Otherwise nodes of other tests get sessions, and their
+    // ractor actors join our group.
     for node in ["second", "third"] {
         let other = Passenger::board().await;
         assert!(other.is_none(), "the {node} node has sessions, too");

@@ -1,4 +1,5 @@
-//! Checks the port of a lost peer: a living process listens on its port.
+//! Probes the port of a lost peer, as input to the failure detector. A live process listens on its
+//! port.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,20 +9,21 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// How long a connection must stay open to show that somebody serves it.
+/// How long a connection must stay open to show that a live process serves it.
 const SERVED: Duration = Duration::from_millis(150);
-/// The pause before the next connection.
+/// The interval between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Whether nobody listens at that address: then the process that did is gone.
+/// Whether the address refuses connections, which suggests that its process is gone.
 ///
-/// The system may close the connections of a dying process before its listener. Then a new connection opens, and
-/// breaks. We try again until the port refuses us, or somebody serves us.
+/// The kernel may close a dying process's connections before its listener. A new connection then
+/// opens and breaks. So we retry until the port refuses us, or a connection stays open.
 pub(super) async fn is_refused(addr: &str) -> bool {
     loop {
         match TcpStream::connect(addr).await {
             Err(e) => return e.kind() == io::ErrorKind::ConnectionRefused,
-            // The system chose the dialled port for our end, too, and connected us with ourselves: nobody else listens there.
+            // A TCP self-connection: the kernel chose the dialled port for our end, too, so nothing
+            // else listens there.
             Ok(stream) if same_ends(&stream) => return true,
             Ok(mut stream) => {
                 if timeout(SERVED, stream.read_u8()).await.is_err() {
@@ -33,7 +35,8 @@ pub(super) async fn is_refused(addr: &str) -> bool {
     }
 }
 
-/// Whether a connection leads to itself. This happens when the system chooses the dialled port for our end as well.
+/// Whether this is a TCP self-connection. That happens when the kernel chooses the dialled port for
+/// our end as well.
 pub(super) fn same_ends(stream: &TcpStream) -> bool {
     let ends: (io::Result<SocketAddr>, io::Result<SocketAddr>) =
         (stream.local_addr(), stream.peer_addr());

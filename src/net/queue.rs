@@ -1,41 +1,44 @@
-//! What waits to be sent to one peer, and what leaves next.
+//! The send queue to one peer: batching into records, fragmentation, round-robin scheduling of
+//! lanes, and credit-based flow control.
 //!
 //! ```text
-//!   small frames ──────────────────────────────┐
-//!                                              ├──▶ the next record
-//!   large ones, by lane ── pieces, in turns ───┘
+//!   small frames ──────────────────────────────────┐
+//!                                                  ├──▶ the next record
+//!   large ones, by lane ── pieces, round robin ────┘
 //!              │
-//!              └── at most a window that the peer has not read
+//!              └── at most one window that the peer has not read
 //! ```
-//! Small frames overtake large ones, also on their own lane: the protocol does not rely on an order. But what is in the buffers of the
-//! sockets can't be overtaken. So each lane has a window, and a small frame waits for no more than that.
+//! Small frames overtake large ones, even on their own lane: the protocol does not rely on order.
+//! But bytes in the socket buffers cannot be overtaken. So each lane has a flow control window,
+//! which bounds the head-of-line blocking of a small frame.
 
 use std::collections::VecDeque;
 
 use super::frames::{Form, Frame, HEAD_BYTES, SMALL_MAX, Ties};
 use super::noise::PLAIN_MAX;
 
-/// The most bytes that wait.
+/// The hard limit on queued bytes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// With more bytes than these in the queue, senders wait if they can.
+/// The backpressure threshold: with more queued bytes than this, senders wait if they can.
 const BYTES_ROOM: usize = 4 * 1024 * 1024;
-/// How many bytes of pieces a lane may send before the peer has read them. The lane sends so many in the time that a message takes
-/// there and back: with 1 ms, 256 MB a second. A greater window would hold up small frames for longer.
+/// The flow control window: how many bytes of pieces a lane may have in flight. A lane sends one
+/// window per round trip, which is 256 MB a second at 1 ms. A larger window would delay small
+/// frames for longer.
 pub(super) const WINDOW: usize = 256 * 1024;
-/// With less room in a record, no piece is added to it.
+/// The minimum size of a piece. No piece is added to a record with less room.
 const PIECE_MIN: usize = 1024;
 
-/// The queue.
+/// The send queue of one link.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Small frames, in records that are filled one after the other.
+    /// Small frames, batched into records that are filled in order.
     records: VecDeque<Vec<u8>>,
-    /// An empty record that keeps its memory.
+    /// An empty record, kept to reuse its allocation.
     spare: Vec<u8>,
     lanes: Vec<Lane>,
     /// The lane whose turn it is to send a piece.
     turn: usize,
-    /// How much waits.
+    /// The number of queued bytes.
     bytes: usize,
 }
 
@@ -43,9 +46,9 @@ pub(super) struct Queue {
 #[derive(Debug)]
 struct Lane {
     frames: VecDeque<Large>,
-    /// How many bytes it may send.
+    /// How many bytes the lane may send.
     credit: usize,
-    /// How many bytes of the peer's pieces this side has read since it last told the peer.
+    /// How many bytes of the peer's pieces this side has read since it last sent a credit.
     unsaid: usize,
 }
 
@@ -53,7 +56,7 @@ struct Lane {
 struct Large {
     ties: Ties,
     body: Vec<u8>,
-    /// How much of it was sent.
+    /// How many bytes of the body have been sent.
     sent: usize,
 }
 
@@ -68,7 +71,7 @@ impl Queue {
         self.bytes < BYTES_ROOM
     }
 
-    /// Whether nothing waits.
+    /// Whether nothing is queued.
     pub(super) fn is_empty(&self) -> bool {
         self.bytes == 0
     }
@@ -85,15 +88,15 @@ impl Queue {
         self.add_large(lane, ties, body);
     }
 
-    /// Adds a frame that travels in pieces. Such frames of one lane keep their order.
+    /// Adds a frame that is sent in pieces. Such frames of one lane keep their order.
     pub(super) fn add_large(&mut self, lane: usize, ties: Ties, body: Vec<u8>) {
         self.bytes += body.len();
         let sent = 0;
         self.lane(lane).frames.push_back(Large { ties, body, sent });
     }
 
-    /// Notes that this side has read so many bytes of pieces. Tells the peer after each quarter of a window, and returns whether it does
-    /// so now.
+    /// Records that this side has read that many bytes of pieces. Queues a credit for the peer
+    /// after each quarter of a window, and returns whether it did so now.
     pub(super) fn grant(&mut self, lane: usize, bytes: usize) -> bool {
         let unsaid = &mut self.lane(lane).unsaid;
         *unsaid += bytes;
@@ -109,10 +112,10 @@ impl Queue {
         true
     }
 
-    /// The peer has read so many bytes of pieces.
+    /// Adds credit for bytes of pieces that the peer has read.
     pub(super) fn credit(&mut self, lane: usize, bytes: usize) {
         let lane = self.lane(lane);
-        // A peer that grants more than it got only hurts itself.
+        // Cap the credit: a peer that grants more than it received only hurts itself.
         lane.credit = WINDOW.min(lane.credit.saturating_add(bytes));
     }
 
@@ -141,7 +144,7 @@ impl Queue {
         &mut self.lanes[lane]
     }
 
-    /// Replaces `record` by the next one. Returns false if nothing may leave now.
+    /// Replaces `record` with the next one. Returns false if nothing can be sent now.
     pub(super) fn take(&mut self, record: &mut Vec<u8>) -> bool {
         record.clear();
         if let Some(next) = self.records.pop_front() {
@@ -158,7 +161,7 @@ impl Queue {
         !record.is_empty()
     }
 
-    /// Adds a piece of the lane whose turn it is, if it has one and may send it.
+    /// Adds a piece from the lane whose turn it is, if that lane has one and has credit.
     fn add_piece(&mut self, record: &mut Vec<u8>) {
         let Lane { frames, credit, .. } = &mut self.lanes[self.turn];
         let room = PLAIN_MAX - HEAD_BYTES - record.len();

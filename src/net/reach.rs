@@ -1,7 +1,7 @@
-//! Connects to an address.
+//! Opens a TCP connection to a host, with Happy Eyeballs (RFC 8305).
 //!
-//! A host can have several addresses, and some may lead nowhere: mostly an IPv6 one. So the next one is tried soon, while the one before
-//! may still answer, as browsers do (RFC 8305).
+//! A host can have several addresses, and some may be unreachable, typically an IPv6 one. So the
+//! next address is tried after a short delay, while the earlier attempts continue.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,12 +17,12 @@ use super::hub::Hub;
 use super::probe::same_ends;
 use crate::log::unlinked::Why;
 
-/// The most addresses of one host name that are tried.
+/// How many addresses of one host name are tried at most.
 const ADDRESSES_MAX: usize = 8;
-/// How long an address is tried alone.
+/// The connection attempt delay: how long an address is tried before the next attempt starts.
 const ALONE: Duration = Duration::from_millis(250);
 
-/// Connects to a node: at its address, or where it was seen.
+/// Connects to a node at its advertised address, or at the address where it was seen.
 pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
     let Some(seen) = hub.seen.at(addr) else {
         return reach_there(hub, addr).await;
@@ -39,14 +39,15 @@ pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
     }
 }
 
-/// Connects to the address of a host that answers first. Whoever answers has this address, and has not only claimed it.
+/// Connects to whichever address of the host answers first. Whoever answers really has this
+/// address, and does not merely advertise it.
 pub(super) async fn reach_there(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
     let found = lookup_host(addr).await;
     let found = found.map_err(|error| Why::NoHost(error.to_string()))?;
     race(hub, &in_turns(found.take(ADDRESSES_MAX).collect())).await
 }
 
-/// Lets the two families take turns, beginning with the first one.
+/// Interleaves the two address families, beginning with that of the first address.
 fn in_turns(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_first = |addr: &SocketAddr| addr.is_ipv4() == found[0].is_ipv4();
     let (mut one, mut other): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
@@ -60,7 +61,8 @@ fn in_turns(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     turns
 }
 
-/// Connects to the one that answers first. Each next one is tried when the one before has failed, or takes long.
+/// Connects to whichever address answers first. The next attempt starts when the previous one has
+/// failed, or after the attempt delay.
 async fn race(hub: &Hub, addrs: &[SocketAddr]) -> Result<TcpStream, Why> {
     let mut left = addrs.iter();
     let mut tries = FuturesUnordered::new();
@@ -76,7 +78,7 @@ async fn race(hub: &Hub, addrs: &[SocketAddr]) -> Result<TcpStream, Why> {
         };
         match ended {
             Some(Ok(stream)) => return Ok(stream),
-            // The process is gone only if nobody listens at any of them.
+            // The process is gone only if all addresses refuse the connection.
             Some(Err(error)) if matches!(why, None | Some(Why::NobodyListens)) => why = Some(error),
             Some(Err(_)) => {}
             None if is_last => {
@@ -87,7 +89,7 @@ async fn race(hub: &Hub, addrs: &[SocketAddr]) -> Result<TcpStream, Why> {
     }
 }
 
-/// Connects to that very address.
+/// Connects to exactly that address.
 pub(super) async fn connect(hub: &Hub, addr: SocketAddr) -> Result<TcpStream, Why> {
     hub.reaches(addr).await;
     let stream = TcpStream::connect(addr).await.map_err(|e| broken(&e))?;
@@ -98,7 +100,7 @@ pub(super) async fn connect(hub: &Hub, addr: SocketAddr) -> Result<TcpStream, Wh
     Ok(stream)
 }
 
-/// What a failed or broken connection says about the node.
+/// Maps a connection error to the reason that is shown to the operator.
 pub(super) fn broken(error: &io::Error) -> Why {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Why::NobodyListens,

@@ -1,4 +1,5 @@
-//! Reads a link, and delivers its frames. The first invalid record ends it.
+//! The receive side of a link: decrypts records, reassembles frames, and delivers them, with
+//! backpressure. The first invalid record ends the link.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -17,12 +18,13 @@ use super::hub::Hub;
 use super::link::{Link, Stage};
 use crate::log;
 
-/// Up to so many bytes of frames, the task that has read them also handles them: waking other threads would take
-/// longer. More bytes are spread over all threads.
+/// The limit for inline handling: up to this many bytes, the task that has read the frames also
+/// handles them, since waking other threads would take longer. Larger batches are spread over all
+/// threads.
 const HERE_BYTES_MAX: usize = 32 * 1024;
-/// How often we read without a pause before other tasks have their turn.
+/// How many reads in a row are allowed before we yield to other tasks.
 const READS_MAX: usize = 4;
-/// How often we check whether the earlier frames are handled.
+/// The polling interval while backpressure stops us from reading.
 const HANDLED_LOOK: Duration = Duration::from_millis(1);
 
 /// Reads one link.
@@ -30,13 +32,13 @@ pub(super) struct Reader {
     hub: Arc<Hub>,
     link: Arc<Link>,
     socket: ReadHalf,
-    /// Where the peer listens, for [`Cuts`](super::cuts::Cuts).
+    /// The peer's listening address, for [`Cuts`](super::cuts::Cuts).
     peer: Option<SocketAddr>,
-    /// By lane: what arrives in pieces, up to the last one.
+    /// The reassembly buffer of each lane.
     large: Vec<Vec<u8>>,
 }
 
-/// Frames that came together.
+/// Frames that arrived together.
 type Arrived = SmallVec<[(usize, Ties, Vec<u8>); 4]>;
 
 /// Why the reader ends the link.
@@ -57,7 +59,7 @@ enum Impossible {
 impl Reader {
     pub(super) fn new(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) -> Self {
         let large = vec![Vec::new(); hub.lanes()];
-        // On a detour, the node in the middle obeys the cuts.
+        // On a relayed link, the relay applies the injected partitions.
         let peer = link.peer.member.addr.parse().ok();
         let peer = peer.filter(|_| !link.is_detour);
         Self {
@@ -86,7 +88,7 @@ impl Reader {
     async fn read(&mut self) -> Result<(), Impossible> {
         let mut reads = 0;
         loop {
-            // Meanwhile the stream fills up, and the peer has to wait.
+            // Backpressure: meanwhile the socket buffers fill up, and the peer has to wait.
             while self.link.is_flooded() {
                 sleep(HANDLED_LOOK).await;
             }
@@ -95,7 +97,7 @@ impl Reader {
                 reads = if filled.is_ready() { reads + 1 } else { 0 };
                 filled
             });
-            // A connection that breaks has ended like any other.
+            // A broken connection is treated like a closed one.
             if !filled.await.unwrap_or(false) {
                 return Ok(());
             }
@@ -114,7 +116,7 @@ impl Reader {
         }
     }
 
-    /// Takes the frames out of all records that are there.
+    /// Extracts the frames from all complete records in the buffer.
     fn open(&mut self, arrived: &mut Arrived) -> Result<(), Impossible> {
         let Self {
             hub,
@@ -157,8 +159,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Delivers frames that came together. [`Outgoing`](super::outgoing::Outgoing) must know all of them before a part
-    /// handles the first one.
+    /// Delivers frames that arrived together. [`Outgoing`](super::outgoing::Outgoing) must learn of
+    /// all of them before a shard handles the first.
     fn deliver(&self, arrived: Arrived) {
         if arrived.is_empty() || self.link.stage() != Stage::Up {
             return;
@@ -179,7 +181,7 @@ impl Reader {
     }
 }
 
-/// Adds a piece of something large. Memory grows only by what arrives, whatever the peer wants to send.
+/// Appends a piece to the reassembly buffer. Memory grows only with the bytes that actually arrive.
 fn add_piece(large: &mut Vec<u8>, link: &Link, piece: Frame<'_>) -> Result<(), Impossible> {
     if large.len() + piece.body.len() > PAYLOAD_MAX {
         return Err(Impossible::Oversized);

@@ -1,4 +1,4 @@
-//! Checks what a link delivers, and what ends it.
+//! Tests of what a link delivers, and what ends it.
 
 use std::sync::Mutex;
 
@@ -16,7 +16,7 @@ use crate::protocol::types::{Member, NodeId};
 use crate::sync::lock;
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// Two lanes of parts, the control lane, and the lane of the clocks.
+/// Two shard lanes and the control lane. The lane of the clocks comes after them.
 const LANES: usize = 3;
 const NONE: Ties = Ties {
     asks: false,
@@ -74,7 +74,8 @@ impl Fixture {
         }
     }
 
-    /// Waits until that frame is delivered. Returns all that were delivered since the last time, up to this one.
+    /// Waits until that frame is delivered. Returns all frames delivered since the previous call,
+    /// up to this one.
     async fn hear(&self, last: &[u8]) -> Vec<(usize, Vec<u8>)> {
         let mut heard = Vec::new();
         until("it is delivered", || {

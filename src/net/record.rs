@@ -1,15 +1,15 @@
-//! The text of a node's file in the [registry](super::registry).
+//! The format of a node's file in the [registry](super::registry).
 //!
 //! ```text
-//! PID ADDRESS INCARNATION CLUSTER EPOCH end BOOT end   what others read, too; '-' where there is no cluster
-//! NAME@HOST INCARNATION ADDRESS                        whom to ask for the cluster, a line each
+//! PID ADDRESS INCARNATION CLUSTER EPOCH end BOOT end   others read it too; '-' for no cluster
+//! NAME@HOST INCARNATION ADDRESS                        the contacts for rejoining, one per line
 //! end
-//! runs                                                 or 'left', when the node has ended as it should
+//! runs                                                 or 'left', after a clean shutdown
 //! ```
 //! Release 0.1.0 writes no boot, and ignores what follows the first 'end'.
 //!
-//! A disk, an editor or a copy can leave anything in such a file. Only whole lines that a node can have written count, and none of them
-//! without the first one.
+//! A disk, an editor or a copy can leave anything in such a file. Only complete, valid lines count,
+//! and none counts unless the first line is valid.
 
 use std::net::SocketAddr;
 
@@ -18,16 +18,17 @@ use super::names;
 use crate::protocol::members::Memory;
 use crate::protocol::types::{ClusterId, Epoch, Mark, Member, NodeId};
 
-/// How a node's file ends.
+/// The extension of a node's file.
 pub(super) const SUFFIX: &str = ".node";
-/// The last line of a file: whether the node has ended by itself. Release 0.1.0 has none.
+/// The last line of a file, which shows whether the node shut down cleanly. Release 0.1.0 writes no
+/// such line.
 pub(super) const RUNS: &str = "runs\n";
 pub(super) const LEFT: &str = "left\n";
 
 /// The content of a file's first line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The process that wrote it.
+    /// The id of the process that wrote it.
     pub(crate) pid: u32,
     /// Where that node listens, or listened.
     pub(crate) addr: SocketAddr,
@@ -37,7 +38,7 @@ pub(crate) struct Record {
     pub(crate) latest: Option<Mark>,
 }
 
-/// Writes the text of a node that runs in this process.
+/// Serializes the file of a node that runs in this process.
 pub(super) fn written(addr: SocketAddr, incarnation: u64, memory: &Memory) -> String {
     let (cluster, epoch) = match memory.latest {
         Some(Mark { epoch, cluster }) => (cluster.to_string(), epoch.0),
@@ -54,7 +55,7 @@ pub(super) fn written(addr: SocketAddr, incarnation: u64, memory: &Memory) -> St
     text
 }
 
-/// Reads a record; none if the file is empty, half written, or damaged.
+/// Parses the first line. None if the file is empty, torn or damaged.
 pub(super) fn first_line(text: &str) -> Option<Record> {
     let mut words = text.lines().next()?.split_whitespace();
     let (pid, addr, incarnation) = (words.next()?, words.next()?, words.next()?);
@@ -72,15 +73,15 @@ pub(super) fn first_line(text: &str) -> Option<Record> {
     (words.next()? == "end").then_some(record)
 }
 
-/// Reads the boot in which the record was written.
+/// Parses the boot in which the record was written.
 pub(super) fn boot_of(text: &str) -> Option<Boot> {
     let mut words = text.lines().next()?.split_whitespace();
     let boot = words.by_ref().skip_while(|word| *word != "end").nth(1)?;
-    // Without the second 'end' the line is half written.
+    // Without the second 'end', the line is torn.
     (words.next()? == "end").then(|| Boot::parse(boot))?
 }
 
-/// Reads what the node knew of its cluster: nothing without a first line.
+/// Parses what the node knew about its cluster. The result is empty without a valid first line.
 pub(super) fn memory(text: &str) -> Memory {
     let Some(record) = first_line(text) else {
         return Memory::default();
@@ -96,7 +97,7 @@ pub(super) fn memory(text: &str) -> Memory {
     }
 }
 
-/// Reads a member to ask for the cluster. It may have no address.
+/// Parses a contact for rejoining the cluster. Its address may be empty.
 fn member(line: &str) -> Option<Member> {
     let mut words = line.split(' ');
     let (name, incarnation, addr) = (words.next()?, words.next()?, words.next()?);

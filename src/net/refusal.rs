@@ -1,4 +1,4 @@
-//! Why a handshake makes no link.
+//! The errors of the handshake: why it ends without a link.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::types::NodeName;
 use crate::wire::TooFarApart;
 
-/// Why one side refuses the link. It tells the other side, so that both can log the reason.
+/// Why one side refuses the link. The reason is sent to the other side, so that both can log it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Refusal {
     /// The proof is wrong.
@@ -18,19 +18,21 @@ pub(crate) enum Refusal {
     /// Both ends are the same process.
     #[error("both ends are the same process")]
     Myself,
-    /// Two living processes have the same name: both ends, or one end and a node that is linked already.
+    /// Two live processes have the same name: both ends, or one end and a node that is linked
+    /// already.
     #[error("a living node has the same name; start one of the two under another")]
     NameInUse,
     /// The initiator wanted another node; this is the name of the node that it reached.
     #[error("another node was asked for, this is {0}")]
     WrongName(NodeName),
-    /// The refused life is over, or another process has its incarnation. This is the known incarnation.
+    /// The refused incarnation is stale, or another process has the same one. The value is the
+    /// known incarnation.
     #[error("that life is over, incarnation {0} is known; it goes on as a new one")]
     Stale(u64),
-    /// There is a link already, or one is being made.
+    /// A link exists already, or is being established.
     #[error("they are connected already, or about to be")]
     AlreadyConnected,
-    /// Not now: starting, stopping, or an old link does not end.
+    /// A temporary refusal: the node is starting or stopping, or an old link has not ended yet.
     #[error("busy; try again")]
     Busy,
     /// A message of the other side is invalid.
@@ -41,10 +43,10 @@ pub(crate) enum Refusal {
         "one of the two clocks is off by more than a century; set them, and start that node again"
     )]
     Clock,
-    /// A question came, and nobody is there to answer it.
+    /// An admin request was proxied to a node that has no admin socket open.
     #[error("no shell can attach to it")]
     NoDoor,
-    /// A reason that only later releases have. Nobody sends this one.
+    /// A reason that only later releases know. This variant is never sent.
     #[error(
         "the other side runs a later release, and refuses for a reason that this one does not know: its log says why"
     )]
@@ -64,13 +66,14 @@ pub(crate) enum Ended {
     /// The other side speaks TLS.
     #[error("it speaks TLS, as nodes of release 0.1.0 do: start all nodes with the same release")]
     Tls,
-    /// The other side has the cookie, and is of a release that has no version of the messages in common with this one.
+    /// The other side has the cookie, but its release has no wire protocol version in common with
+    /// ours.
     #[error(transparent)]
     OtherRelease(#[from] TooFarApart),
     /// The other side refused.
     #[error("the other side refused: {0}")]
     Refused(Refusal),
-    /// We refused, and said so.
+    /// We refused, and sent the reason.
     #[error("this side refused: {0}")]
     Refusing(Refusal),
 }

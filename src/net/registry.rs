@@ -1,10 +1,11 @@
-//! The nodes that this user has run on this machine: their names, their addresses, and their clusters, in one small
-//! file per name.
+//! The local node registry: the names, addresses and clusters of the nodes that this user has run
+//! on this machine. Each name has one small file in the data directory.
 //!
-//! A living node holds an exclusive lock on its file. The operating system releases the lock when the process ends, for
-//! whatever reason. The file stays, so that a restarted node gets its address back, and finds its cluster.
+//! A running node holds an exclusive lock on its file. The operating system releases the lock when
+//! the process ends, for whatever reason. The file stays, so that a restarted node gets its address
+//! back, and finds its cluster.
 //!
-//! [`record`](super::record) has their text.
+//! [`record`](super::record) has the file format.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read};
@@ -23,26 +24,30 @@ use crate::error::StartError;
 use crate::protocol::members::Memory;
 use crate::protocol::types::NodeName;
 
-/// Names the directory, for tests and for several clusters of one user.
+/// The environment variable that sets the data directory, for tests and for several clusters of one
+/// user.
 const ENV: &str = "STATEKEEPER_DATA";
-/// How much of a file we read at most. It has about a thousand lines of a few hundred bytes, so it is never that long.
+/// How many bytes of a file we read at most. A valid file is shorter: it has up to about a thousand
+/// lines of a few hundred bytes.
 const FILE_MAX: u64 = 1024 * 1024;
-/// How much of a file we read if we need only its first line, which is never that long.
+/// How many bytes we read if we need only the first line, which is always shorter.
 const RECORD_MAX: u64 = 1024;
-/// How often we try to lock a file for a claim: a process that checks whether a node runs holds the lock for a moment.
+/// How many attempts a claim makes to lock the file. A process that checks whether a node is
+/// running holds the lock for a moment.
 const CLAIM_TRIES: u32 = 20;
-/// The pause between two tries, so that a claim takes 200 ms at most.
+/// The interval between two attempts, so that a claim takes 200 ms at most.
 const CLAIM_PAUSE: Duration = Duration::from_millis(10);
-/// How many files of the directory we look at. Further ones are ignored.
+/// How many files of the directory we scan. Further ones are ignored.
 const FILES_MAX: usize = 4096;
 
-/// The directory of the files.
+/// The registry in one data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Registry {
     dir: PathBuf,
 }
 
-/// A name that is ours until this is dropped, or the process ends; and what the last process of that name left in its file.
+/// The lock on a name, held until this is dropped or the process ends. It also has what the
+/// previous process of that name left in the file.
 #[derive(Debug)]
 pub(crate) struct Claim {
     file: File,
@@ -57,17 +62,18 @@ pub(crate) struct Entry {
     pub(crate) name: NodeName,
     /// None until its first process has recorded its address.
     pub(crate) record: Option<Record>,
-    /// What the lock on its file says about its process.
+    /// The state of its process, as the lock on its file shows it.
     pub(crate) process: Process,
 }
 
-/// The state of the process that took the lock on a file, as far as the lock tells.
+/// The state of the process that locked a file, as far as the lock shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Process {
     Runs,
-    /// The lock is free, in the boot in which it was taken.
+    /// The lock is free, and was taken in the current boot.
     Ended,
-    /// The lock is free here, and was taken on another machine, before a reboot, or by release 0.1.0.
+    /// The lock is free here, but was taken on another machine, before a reboot, or by release
+    /// 0.1.0.
     Unknown,
 }
 
@@ -76,13 +82,14 @@ impl Process {
         if file.try_lock_shared().is_err() {
             return Self::Runs;
         }
-        // We read the boot under the lock: a process that took the lock just before has written its own.
+        // Read the boot while holding the lock: a process that took the lock just before has
+        // written its own.
         let text = read(file, RECORD_MAX);
         let is_here = text.as_deref().is_some_and(|text| {
             let boot = boot_of(text);
             boot.is_some() && boot.as_ref() == Boot::current()
         });
-        // An empty file is that of a process that never got as far as to have an address.
+        // An empty file belongs to a process that ended before it had an address.
         match text {
             Some(text) if is_here || text.is_empty() => Self::Ended,
             _ => Self::Unknown,
@@ -91,18 +98,19 @@ impl Process {
 }
 
 impl Entry {
-    /// Whether its process certainly runs.
+    /// Whether its process is certainly running.
     pub(crate) fn runs(&self) -> bool {
         self.process == Process::Runs
     }
 }
 
 impl Registry {
-    /// Opens this user's registry, in `dir` if given, and makes its directory if there is none. The directory must
-    /// survive a reboot, because the nodes look for their cluster afterwards.
+    /// Opens this user's registry, in `dir` if given, and creates the directory if it is missing.
+    /// The directory must survive a reboot, because the nodes use it to find their cluster
+    /// afterwards.
     ///
     /// # Errors
-    /// [`StartError::Other`] if the directory is not ours alone to write.
+    /// [`StartError::Other`] if the directory is not writable by this user alone.
     pub(crate) fn open(dir: Option<&Path>) -> Result<Self, StartError> {
         let set = |name: &str| {
             std::env::var_os(name)
@@ -134,7 +142,8 @@ impl Registry {
             }
             _ => {}
         }
-        // systemd has a link in the place of the folder. From here on it does not matter if the link changes.
+        // Resolve symlinks, since systemd puts one in place of the directory. After this, it does
+        // not matter if the symlink changes.
         let real = fs::canonicalize(&dir).and_then(|real| Ok((fs::metadata(&real)?, real)));
         let (meta, real) = real.map_err(|e| failed(format!("cannot be read: {e}; remove it")))?;
         if !meta.is_dir() {
@@ -153,15 +162,16 @@ impl Registry {
         Ok(Self { dir: real })
     }
 
-    /// Where the files are.
+    /// The data directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Takes a name for this process.
+    /// Locks a name for this process.
     ///
     /// # Errors
-    /// [`StartError::NameInUse`] if a living process has it. [`StartError::Other`] if its file cannot be opened or locked.
+    /// [`StartError::NameInUse`] if a running process has the name. [`StartError::Other`] if its
+    /// file cannot be opened or locked.
     pub(crate) fn claim(&self, name: &NodeName) -> Result<Claim, StartError> {
         if !names::valid(name.as_str()) {
             let name = name.clone();
@@ -179,7 +189,7 @@ impl Registry {
             let path = path.display();
             StartError::Other(format!("the node's file {path}: {e}; {remedy}"))
         };
-        // A pipe would keep us waiting for what it has to say.
+        // Reading from a pipe would block.
         if fs::metadata(&path).is_ok_and(|meta| !meta.is_file()) {
             return Err(failed(io::Error::other("it is no file")));
         }
@@ -230,7 +240,8 @@ impl Registry {
             .collect()
     }
 
-    /// The ports that other names had, running or not: a restarted node should find its own port free.
+    /// The ports of all other names, running or not. They are avoided, so that a restarted node
+    /// finds its own port free.
     pub(crate) fn ports_of_others(&self, name: &NodeName) -> Vec<u16> {
         let others = self.entries().into_iter().filter(|e| e.name != *name);
         let mut ports: Vec<u16> = others
@@ -273,36 +284,38 @@ impl Registry {
 }
 
 impl Claim {
-    /// The record that the last process of that name left.
+    /// The record that the previous process of that name left.
     pub(crate) fn before(&self) -> Option<Record> {
         self.before
     }
 
-    /// The memory that the last process of that name left: what it knew of its cluster.
+    /// What the previous process of that name knew about its cluster.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Whether the last process of that name was killed, or crashed: its node had not ended by then.
+    /// Whether the previous process of that name was killed or crashed before its node had shut
+    /// down.
     pub(crate) fn was_cut_off(&self) -> bool {
         self.was_cut_off
     }
 
-    /// Notes that our node has ended by itself.
+    /// Records that our node has shut down cleanly.
     pub(crate) fn leave(&self) {
         let length = self.file.metadata().map(|meta| meta.len());
         let at = length.unwrap_or_default().checked_sub(RUNS.len() as u64);
         if let Some(at) = at {
-            // If this fails, the next process wrongly says that this one was killed.
+            // If this fails, the next process wrongly reports that this one was killed.
             let _ = self.file.write_all_at(LEFT.as_bytes(), at);
         }
     }
 
-    /// Writes our address, our incarnation, and what we know of our cluster. Other processes read it now, and we read
-    /// it after a restart. The file is not synced: it must outlive this process, not a crash of the machine.
+    /// Writes our address, our incarnation, and what we know about our cluster. Other processes
+    /// read the file now, and we read it after a restart. There is no fsync: the file must survive
+    /// this process, not a crash of the machine.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// The file cannot be written.
     pub(crate) fn record(
         &self,
         addr: SocketAddr,
@@ -310,7 +323,7 @@ impl Claim {
         memory: &Memory,
     ) -> Result<(), StartError> {
         let text = record::written(addr, incarnation, memory);
-        // We write first, and then cut off the rest. A reader in between ignores what follows 'end'.
+        // Write first, and then truncate. A concurrent reader ignores what follows 'end'.
         self.file
             .write_all_at(text.as_bytes(), 0)
             .and_then(|()| self.file.set_len(text.len() as u64))
@@ -318,7 +331,7 @@ impl Claim {
     }
 }
 
-/// Opens a file to read it. A pipe would keep us waiting for a writer.
+/// Opens a regular file for reading. Opening a pipe would block until it has a writer.
 fn open(path: &Path) -> Option<File> {
     let is_file = fs::metadata(path).is_ok_and(|meta| meta.is_file());
     is_file.then(|| File::open(path).ok())?
@@ -515,7 +528,7 @@ mod tests {
             assert!(registry.entries()[0].runs());
             drop(claim);
         }
-        // Half written.
+        // A torn write.
         fs::write(registry.path(&bob), written.split_once(" end\n").unwrap().0).unwrap();
         assert_eq!(registry.entries()[0].process, Process::Unknown);
     }
@@ -566,7 +579,7 @@ mod tests {
         closes(0o2770);
         fs::write(run.join("letter"), "").unwrap();
         refuses(0o770);
-        // Beside a cookie, for example, and the files of crashes.
+        // With a node's file in it, other files are accepted, such as a cookie or crash reports.
         fs::write(run.join("a@h.node"), "").unwrap();
         closes(0o2770);
     }

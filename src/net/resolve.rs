@@ -1,21 +1,21 @@
-//! Finds the address of a node by its name.
+//! Resolves a node's name to an address.
 
 use super::names::{PeerSpec, is_loopback};
 use super::registry::Registry;
 use crate::config::PORTS;
 
-/// Where a node is to be found, and which name must answer there.
+/// The address of a node, and the name that must answer there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// A full name, or only its part before the `@`; see [`matches`](super::names::matches).
+    /// A full name, or only the text before its `@`; see [`matches`](super::names::matches).
     pub(crate) expect: String,
     /// `HOST:PORT`.
     pub(crate) addr: String,
 }
 
-/// Finds a node: at the address that the registry of this machine remembers, or else at its host and port. The name of
-/// a node that runs here may have another host than this machine. So we find running nodes by their full name, or by
-/// the part before the `@` if no host is given.
+/// Resolves a node to its address in this machine's registry, or else to its host and port. The
+/// host in a local node's name may differ from this machine's name. So running nodes are matched by
+/// their full name, or by the text before the `@` if no host is given.
 ///
 /// # Errors
 /// What is missing, and what to do.
@@ -73,7 +73,7 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
     })
 }
 
-/// The address of a port on a host, which may be an IPv6 address.
+/// Formats `HOST:PORT`, with brackets around an IPv6 address.
 pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     match host.contains(':') {
         true => format!("[{host}]:{port}"),

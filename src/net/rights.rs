@@ -1,5 +1,6 @@
-//! Who else has rights on the files of a node. Platforms change these rights, so they say little about what the operator wants:
-//! Kubernetes opens a volume to a group at each mount, and a mounted secret to everybody in the container.
+//! Checks and tightens the file permissions of the cookie and the data directory. Platforms change
+//! these permissions, so they say little about the operator's intent: Kubernetes opens a volume to
+//! a group at each mount, and a mounted secret to every user in the container.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -12,11 +13,12 @@ use crate::log::warn;
 /// The mounts that this process sees. Only Linux has this file.
 const MOUNTS: &str = "/proc/self/mountinfo";
 
-/// Sees to it that only those can read the file who may.
+/// Ensures that only authorized users can read the cookie file.
 ///
-/// Our own file is for us alone. If its group can read it as well, we take this right away: Kubernetes gives it to the group at each
-/// mount of a volume. Where we cannot, and with a file of another user, the group may read it: containers get secrets in this way.
-/// Everybody else may read only a secret that a platform has mounted into a container.
+/// A file that we own is for this user alone. If its group can read it, we remove that permission,
+/// which Kubernetes grants at each mount of a volume. If we cannot, or if another user owns the
+/// file, the group may read it: that is how containers get secrets. The file may be world-readable
+/// only if a platform has mounted it into a container as a secret.
 pub(super) fn keep_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
     let file = path.display();
     if mode & 0o007 != 0 {
@@ -45,11 +47,13 @@ pub(super) fn keep_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), Stri
     Ok(())
 }
 
-/// Closes our directory to others, who can write to it: a persistent volume may open it to a group at each mount.
+/// Removes the permissions of others from a data directory that they can write to. A persistent
+/// volume may open it to a group at each mount.
 ///
 /// # Errors
-/// What is wrong, and what to do. The directory may have another use, like `/tmp`: it has the sticky bit, or files, but none of a node.
-/// Or it cannot be closed, and everybody can write to it.
+/// The problem and its remedy. Either the directory may have another use, like `/tmp`: it has the
+/// sticky bit, or has files but none of a node. Or it is world-writable, and that cannot be
+/// changed.
 pub(super) fn keep_folder(dir: &Path, mode: u32) -> Result<(), String> {
     const STICKY: u32 = 0o1000;
     let shown = dir.display();
@@ -75,27 +79,28 @@ pub(super) fn keep_folder(dir: &Path, mode: u32) -> Result<(), String> {
     }
 }
 
-/// What to do with a directory that has another use, or another owner, such as the root of a volume.
+/// The advice for a directory that has another use or another owner, such as the root of a volume.
 pub(super) fn take_one_inside(dir: &Path) -> String {
     let inside = dir.join("statekeeper");
     format!("take a new one inside of it: --data {}", inside.display())
 }
 
-/// Whether a node has used the directory, or nobody has.
+/// Whether the directory is empty, or has been used by a node.
 fn is_for_nodes(dir: &Path) -> bool {
     let Ok(files) = fs::read_dir(dir) else {
         return false;
     };
-    // The system makes this folder on a new volume.
+    // The system creates `lost+found` on a new volume.
     let files = files.flatten().map(|file| file.file_name());
     let mut files = files.filter(|name| name != "lost+found").peekable();
     files.peek().is_none() || files.any(|name| name.to_string_lossy().ends_with(SUFFIX))
 }
 
-/// Takes all rights of others on a file or folder of ours away.
+/// Removes all group and world permissions from a file or directory of ours.
 ///
 /// # Errors
-/// The system refuses it, or the volume ignores it: on some the mount sets the rights of all files.
+/// The system refuses the change, or the volume ignores it: on some volumes the mount fixes the
+/// permissions of all files.
 fn close(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     let ours = file.metadata()?.mode() & 0o700;
@@ -106,11 +111,12 @@ fn close(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether the file is a secret that a platform has mounted into a container: it is in memory, and read-only. Docker Swarm and
-/// Kubernetes make such files readable for everybody by default, but nobody outside of the container sees them.
+/// Whether the file is a secret that a platform has mounted into a container, which means that it
+/// is in memory and read-only. Docker Swarm and Kubernetes make such files world-readable by
+/// default, but they are invisible outside the container.
 pub fn is_mounted_secret(file: &Path) -> bool {
     let mounts = fs::read_to_string(MOUNTS).unwrap_or_default();
-    // Kubernetes has links in the folder of a secret.
+    // Kubernetes uses symlinks in the directory of a secret.
     fs::canonicalize(file).is_ok_and(|file| is_in_read_only_memory(&file, &mounts))
 }
 
@@ -125,7 +131,7 @@ fn is_in_read_only_memory(file: &Path, mounts: &str) -> bool {
         let holds = file.starts_with(point);
         holds.then(|| (depth, is_memory && options.any(|option| option == "ro")))
     };
-    // Of several mounts at one point, the last one is seen.
+    // Of several mounts at one point, the last one is visible.
     let mounts = mounts.lines().filter_map(mount);
     mounts
         .max_by_key(|(depth, _)| *depth)

@@ -1,4 +1,5 @@
-//! Looks for a node that the membership wants, and notes why there is no link to it.
+//! Dials a node that the membership wants at all its DNS addresses, and records why there is no
+//! link to it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,16 +16,18 @@ use crate::log::unlinked::{self, Why};
 use crate::log::{debug, warn};
 use crate::protocol::types::{Member, NodeName};
 
-/// The most addresses of one name that are dialled.
+/// How many addresses of one name are dialled at most.
 const ADDRESSES_MAX: usize = 32;
-/// The pause between the dials to two addresses of one name. Mostly they lead to the same node, which is linked by then.
+/// The stagger between dials to the addresses of one name. They mostly lead to the same node, which
+/// is linked by then.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Net {
-    /// Makes a link to the node that is known as `name`, and should be at that place.
+    /// Links to the node that is known as `name`, at the given address.
     ///
-    /// The name of a service can stand for several nodes, each with an address of its own. Then all of them are linked and returned: if
-    /// each node took the first one that answers, they would found several clusters.
+    /// A service name can resolve to several nodes, each with its own address. Then all of them are
+    /// linked and returned. If each node took the first one that answers, they would bootstrap
+    /// several clusters (split brain).
     ///
     /// # Errors
     /// See [`DialError`].
@@ -36,7 +39,7 @@ impl Net {
         let found = timeout(self.hub.config.dial_timeout, lookup_host(&place.addr)).await;
         let addrs: BTreeSet<SocketAddr> = match found {
             Ok(Ok(addrs)) => addrs.take(ADDRESSES_MAX).collect(),
-            // The dial says why there is none.
+            // The dial reports why the lookup fails.
             Ok(Err(_)) | Err(_) => BTreeSet::new(),
         };
         let sought = match addrs.len() {
@@ -82,7 +85,7 @@ impl Net {
 
     async fn dial_as(&self, name: &NodeName, place: &Place) -> Result<Member, DialError> {
         let dialled = self.dial(Some(&place.expect), &place.addr).await;
-        // The name may come from another node's list, which has the node under another host.
+        // The name may come from another node's list, which knows the node under a different host.
         match why(&dialled) {
             Some(Why::AnotherNode(found))
                 if NodeName::new(found.as_str()).short() == name.short() =>
@@ -94,10 +97,11 @@ impl Net {
     }
 }
 
-/// Why no address of a name leads to another node.
+/// Picks the error to report when no address of a name leads to another node.
 ///
-/// If one of them is our own, those where nobody listens belong to nodes that start later, and look for us then. But if one does not
-/// answer, we have to try again. Addresses of the other family do not count: many names have one that leads nowhere.
+/// If one address is our own, those that refuse connections belong to nodes that start later, and
+/// will dial us then. But if an address does not answer, we have to retry. Addresses of the other
+/// IP family do not count: many names have one that is unreachable.
 fn first_reason(errors: Vec<(SocketAddr, DialError)>) -> Option<DialError> {
     let is_own = |(_, error): &&(SocketAddr, DialError)| matches!(error, DialError::Myself(_));
     let Some((own, myself)) = errors.iter().find(is_own).cloned() else {
@@ -115,8 +119,8 @@ fn why(dialled: &Result<Member, DialError>) -> Option<&Why> {
     Some(&dialled.as_ref().err()?.reason()?.why)
 }
 
-/// Notes the reason for the texts that people read. Warns if an operator has to correct something: that a node does not run is no news,
-/// or the log has it already.
+/// Records the reason for error messages. Warns only if an operator has to correct something: that
+/// a node is down is either expected or already logged.
 fn tell(hub: &Hub, name: &NodeName, error: &DialError) {
     let node = &hub.name;
     debug!(%node, peer = %name, "no link: {error}");
@@ -127,7 +131,8 @@ fn tell(hub: &Hub, name: &NodeName, error: &DialError) {
     if hub.up(|member| member.id.name == *name).is_some() {
         return;
     }
-    // Once is not enough: a node that starts may try an old address before it has found the new one.
+    // Warn only if the reason repeats: a starting node may try an old address before it has found
+    // the new one.
     let has_lasted = unlinked::note(node.as_str(), name.as_str(), reason.clone());
     if has_lasted
         && reason.why.is_mistake()

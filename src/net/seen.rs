@@ -1,5 +1,6 @@
-//! Where peers were seen, for those that name an address which leads nowhere from here: a short host name that only they know, or the
-//! address of a machine that has another one now.
+//! A cache of the addresses at which peers were actually seen. It helps when a peer advertises an
+//! address that is unreachable from here: a short host name that only the peer can resolve, or its
+//! machine's former address.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -7,15 +8,15 @@ use std::sync::Mutex;
 
 use crate::sync::lock;
 
-/// The most peers. At this limit all are dropped, and come again with the next links.
+/// The capacity of the cache. At this limit it is cleared, and the next links refill it.
 const PEERS_MAX: usize = 1_024;
 
-/// By the address that a peer names (`HOST:PORT`): the one at which it was seen last.
+/// Maps the address that a peer advertises (`HOST:PORT`) to the one at which it was last seen.
 #[derive(Debug, Default)]
 pub(super) struct Seen(Mutex<HashMap<String, SocketAddr>>);
 
 impl Seen {
-    /// Notes that the peer that names `addr` was reached at that address, or is known to be there.
+    /// Records that the peer that advertises `addr` was reached at `at`, or is known to be there.
     pub(super) fn note(&self, addr: &str, at: SocketAddr) {
         let mut seen = lock(&self.0);
         if seen.len() >= PEERS_MAX && !seen.contains_key(addr) {
@@ -24,8 +25,9 @@ impl Seen {
         seen.insert(addr.to_owned(), at);
     }
 
-    /// Notes from where the peer that names `addr` has connected. As a rule, it listens on the port that it names. `own` is where it has
-    /// found us: two nodes of one machine can have the same address, and then this one is ours.
+    /// Records the IP address from which the peer that advertises `addr` has connected. It usually
+    /// listens there on its advertised port. `own` is the address at which it reached us. Two nodes
+    /// of one machine can advertise the same port, so a result equal to `own` is ignored.
     pub(super) fn note_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
         let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
         let at = port.map(|port| SocketAddr::new(from.to_canonical(), port));
@@ -35,7 +37,8 @@ impl Seen {
         }
     }
 
-    /// Drops an address at which another one answers than the peer that names `addr`.
+    /// Drops a cached address at which something other than the peer that advertises `addr`
+    /// answers.
     pub(super) fn forget(&self, addr: &str, at: Option<SocketAddr>) {
         let mut seen = lock(&self.0);
         if at.is_some() && seen.get(addr).copied() == at {
@@ -43,7 +46,7 @@ impl Seen {
         }
     }
 
-    /// Where the peer that names this address was seen.
+    /// Where the peer that advertises this address was seen.
     pub(super) fn at(&self, addr: &str) -> Option<SocketAddr> {
         lock(&self.0).get(addr).copied()
     }

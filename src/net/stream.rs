@@ -1,11 +1,12 @@
-//! A stream of bytes beside the frames of a link, for a [passenger](super::passenger): an in-memory pipe whose bytes travel on a lane
-//! of their own.
+//! An ordered, flow-controlled byte stream beside the frames of a link, for the
+//! [tunnel](super::passenger). It is an in-memory pipe whose bytes travel on their own lane.
 //!
 //! ```text
-//!   passenger ──▶ pipe ──▶ at most a window that the peer's passenger has not read ──▶ the peer
-//!             ◀── pipe ◀──                                                         ◀──
+//!   tunnel ──▶ pipe ──▶ at most one window that the peer's tunnel has not read ──▶ the peer
+//!          ◀── pipe ◀──                                                        ◀──
 //! ```
-//! Each side says once that it takes part. The stream begins when both have, and ends with the first end of one of them.
+//! Each side announces once that it joins. The stream begins when both have joined, and ends as
+//! soon as either side ends.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -20,32 +21,32 @@ use super::outgoing::Outgoing;
 use super::queue::WINDOW;
 use crate::sync::lock;
 
-/// How many bytes are taken from the pipe at once.
+/// The size of the pipe, and of each read from it.
 pub(super) const PIPE: usize = 16 * 1024;
 
-/// Where the reader of a link leaves what is for the stream. Without a passenger, it is dropped.
+/// Receives the stream's frames from the link's reader. Without a tunnel, they are dropped.
 #[derive(Debug, Default)]
 pub(super) struct Inlet(Mutex<Option<Open>>);
 
-/// The state of a stream that its reader needs.
+/// The state of a stream that the link's reader needs.
 #[derive(Debug)]
 struct Open {
     sink: UnboundedSender<Arrived>,
-    /// How many bytes may be sent.
+    /// The flow control credit: how many bytes may be sent.
     credit: Arc<Semaphore>,
-    /// How much has arrived that the passenger has not read.
+    /// How many received bytes the tunnel has not read.
     unread: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]
 enum Arrived {
     TakesPart,
-    /// No bytes are the end.
+    /// An empty vector marks the end of the stream.
     Bytes(Vec<u8>),
 }
 
 impl Inlet {
-    /// Takes a frame of the stream's lane.
+    /// Handles a frame of the stream's lane.
     pub(super) fn take(&self, form: Form, body: &[u8]) {
         let mut open = lock(&self.0);
         let Some(Open {
@@ -58,7 +59,7 @@ impl Inlet {
         };
         let arrived = match (form, body.try_into()) {
             (Form::Credit, Ok(bytes)) => {
-                // A peer that grants more than it got only hurts itself.
+                // Cap the credit: a peer that grants more than it received only hurts itself.
                 let room = WINDOW.saturating_sub(credit.available_permits());
                 return credit.add_permits(room.min(u32::from_be_bytes(bytes) as usize));
             }
@@ -66,10 +67,10 @@ impl Inlet {
             (Form::Whole(_), _) => Arrived::TakesPart,
             (Form::Piece | Form::Last(_), _) => Arrived::Bytes(body.to_vec()),
         };
-        // Nobody may read the stream any more.
+        // This fails if nobody reads the stream any more.
         let _ = sink.send(arrived);
         if unread.fetch_add(body.len().max(1), Relaxed) > 2 * WINDOW {
-            // No node sends so much unasked. This ends the stream.
+            // The peer has violated flow control. This ends the stream.
             *open = None;
         }
     }
@@ -80,14 +81,14 @@ pub(super) struct Stream {
     out: Arc<Outgoing>,
     lane: usize,
     arrived: UnboundedReceiver<Arrived>,
-    /// How many bytes may be sent.
+    /// The flow control credit: how many bytes may be sent.
     credit: Arc<Semaphore>,
-    /// How much has arrived that the passenger has not read.
+    /// How many received bytes the tunnel has not read.
     unread: Arc<AtomicUsize>,
 }
 
 impl Stream {
-    /// Takes part in the stream of a link. It uses that lane.
+    /// Sets up the stream of a link, on that lane.
     pub(super) fn new(out: Arc<Outgoing>, lane: usize, inlet: &Inlet) -> Self {
         let (sink, arrived) = unbounded_channel();
         let (credit, unread) = (Arc::new(Semaphore::new(WINDOW)), Arc::default());
@@ -105,7 +106,8 @@ impl Stream {
         }
     }
 
-    /// Waits until both sides take part. This side does when the other one does, or when `wanted` ends.
+    /// Waits until both sides have joined. This side joins when the peer does, or when `wanted`
+    /// completes.
     pub(super) async fn begin(&mut self, wanted: impl Future<Output = ()>) {
         let is_asked = tokio::select! {
             _ = self.arrived.recv() => true,
@@ -118,7 +120,7 @@ impl Stream {
         }
     }
 
-    /// Carries bytes between the pipe and the peer, until one of the two ends.
+    /// Copies bytes between the pipe and the peer, until one of the two ends.
     pub(super) async fn carry(mut self, pipe: DuplexStream) {
         let (mut from, mut to) = split(pipe);
         let inward = async {

@@ -1,4 +1,5 @@
-//! Tells the peers our time, for their comparison: see [`clocks`](super::clocks).
+//! Periodically sends our wall clock to the peers, so that they can detect clock skew: see
+//! [`clocks`](super::clocks).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +8,10 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::hub::Hub;
 
-/// How often each peer is told our time.
+/// The interval between two clock messages to a peer.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Tells all peers our time, again and again.
+/// Sends our time to all peers at each interval. Never returns.
 pub(super) async fn tell(hub: Arc<Hub>) {
     let mut every = interval(EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);

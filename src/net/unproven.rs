@@ -1,7 +1,9 @@
-//! The connections whose peers have not proven a cookie yet. Anybody can open such connections and say nothing.
+//! Limits unauthenticated connections, against connection floods and slowloris attacks. Anyone can
+//! open such connections and stay silent.
 //!
-//! If there are too many, the oldest one from the address with the most connections has to go, or the oldest of all if no address has
-//! many. An honest handshake takes milliseconds, so silent clients push out each other, and nobody else.
+//! At the limit, the oldest connection from the address with the most connections is dropped, or
+//! the oldest of all if no address has many. An honest handshake takes milliseconds, so silent
+//! clients displace only each other.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -11,10 +13,11 @@ use tokio::task::AbortHandle;
 
 use crate::sync::lock;
 
-/// The unproven connections of one listener.
+/// The unauthenticated connections of one listener.
 pub(crate) struct Unproven(Arc<Mutex<List>>);
 
-/// A connection's entry in [`Unproven`]. Its task drops this when the peer has proven the cookie.
+/// A connection's slot in [`Unproven`]. Its task drops the slot when the peer has proven the
+/// cookie.
 pub(crate) struct Place {
     number: u64,
     list: Arc<Mutex<List>>,
@@ -23,12 +26,12 @@ pub(crate) struct Place {
 struct List {
     most: usize,
     next: u64,
-    /// The oldest first. The handle is none until the task is spawned.
+    /// The connections, oldest first. The handle is `None` until the task is spawned.
     tasks: BTreeMap<u64, (IpAddr, Option<AbortHandle>)>,
 }
 
 impl Unproven {
-    /// Room for so many connections.
+    /// Creates an empty set with that capacity.
     pub(crate) fn new(most: usize) -> Self {
         let (next, tasks) = (0, BTreeMap::new());
         Self(Arc::new(Mutex::new(List { most, next, tasks })))

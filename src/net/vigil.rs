@@ -1,9 +1,10 @@
-//! Watches the ways to the peers, and changes over to a better one: to a [detour](super::detour) while the direct way is silent, and back
-//! when it works again.
+//! The path monitor: fails a link over to a [relay](super::detour) while the direct path is silent,
+//! and back when that path works again.
 //!
-//! A peer that is silent for a while is asked to say something, since not every peer has something to say. If it goes on being silent, the
-//! way to it is broken, or it hangs: that looks alike from here. So a detour begins only if we hear another peer, and that one makes it
-//! only if it hears the silent one.
+//! A peer that has been silent for a while is pinged, since not every link carries regular traffic.
+//! If it stays silent, either the path is broken or the peer is hung, and the two look alike from
+//! here. So we look for a relay only if we hear another peer, and that peer relays only if it hears
+//! the silent one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,21 +19,23 @@ use super::link::{Link, Stage};
 use super::reach::reach;
 use crate::log;
 
-/// How long a detour lasts at least, and how often the direct way is tried. Each change costs what is on its way.
+/// The minimum lifetime of a relayed link, and the interval at which the direct path is retried.
+/// This damps flapping: each switch loses the frames in flight.
 const DETOUR_MIN: Duration = match cfg!(test) {
     true => Duration::from_millis(500),
     false => Duration::from_secs(10),
 };
 
-/// A node that runs looks more often than that, also at rest.
+/// The longest normal gap between checks, even when the node is idle. A longer one means that this
+/// node stalled.
 const LOOK_MAX: Duration = Duration::from_millis(250);
 
-/// Watches the links of one node.
+/// Monitors the paths of one node's links.
 pub(crate) struct Vigil {
     hub: Arc<Hub>,
-    /// When it last looked.
+    /// The time of the last check.
     last: Instant,
-    /// Whether that was late.
+    /// Whether the last check was late.
     is_late: bool,
 }
 
@@ -45,14 +48,14 @@ impl Vigil {
         }
     }
 
-    /// Looks at all links.
+    /// Checks all links.
     pub(crate) fn look(&mut self) {
         let (hub, links) = (&self.hub, self.hub.links());
         let silence = hub.config.silence;
         let since = std::mem::replace(&mut self.last, Instant::now()).elapsed();
         let was_late = std::mem::replace(&mut self.is_late, since > LOOK_MAX.max(silence / 2));
         if self.is_late && !was_late {
-            // This node itself did not run, and has yet to read what came meanwhile.
+            // This node itself has stalled, and has yet to read what arrived meanwhile.
             return;
         }
         let mut others = links.iter().filter(|link| hub.hears_directly(link));
@@ -72,7 +75,7 @@ impl Vigil {
     }
 }
 
-/// Looks for the other way to a peer, and replaces the link if there is one.
+/// Looks for the other path to a peer, relayed or direct, and replaces the link if there is one.
 async fn search(hub: Arc<Hub>, link: Arc<Link>) {
     let member = &link.peer.member;
     let way = async {
@@ -91,7 +94,7 @@ async fn search(hub: Arc<Hub>, link: Arc<Link>) {
             log::debug!(node = %hub.name, peer = %member.id, "the other way makes no link: {error}");
         }
     });
-    // If it takes too long, the link stays as it is, unless both sides have agreed on another one already.
+    // On timeout the link stays as it is, unless both sides have already agreed on the new one.
     let _ = found.await;
     sleep(if link.is_detour {
         DETOUR_MIN

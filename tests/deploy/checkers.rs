@@ -1,4 +1,5 @@
-//! The files of `examples/deploy`, checked by what their platforms have for that, and by our own program.
+//! Validates the files of `examples/deploy` with their platforms' own tools, and against our
+//! binary.
 
 use std::fs;
 use std::process::Command;
@@ -11,7 +12,8 @@ use crate::support::skipped::skipped;
 /// How long a node may take to stop after its drain, as the guide promises.
 const LEAVE_MAX: Duration = Duration::from_secs(9);
 
-/// Has a checker look at a file. If `probe` fails, this machine does not have it.
+/// Runs a validator on a file. The test is skipped if `probe` fails, because the validator is then
+/// not installed.
 fn check(what: &str, probe: &[&str], checker: &[&str]) {
     let run = |line: &[&str]| -> Ended {
         let mut command = Command::new("sh");
@@ -33,7 +35,7 @@ fn check(what: &str, probe: &[&str], checker: &[&str]) {
 
 #[test]
 fn systemd_knows_every_setting_of_the_unit() {
-    // It looks whether the program is there.
+    // The validator checks that the binary exists.
     let sandbox = Sandbox::new();
     let unit = sandbox.path("statekeeper.service");
     fs::write(&unit, UNIT.replace("/usr/local/bin/statekeeper", PROGRAM)).expect("a file");
@@ -61,7 +63,8 @@ fn compose_knows_every_field_of_its_file() {
     check("the file for compose", &probe, &["python3", "-c", read]);
 }
 
-/// Kubernetes runs a hook at each stop, also at a stop of all. With `leave` in it, the pods would empty their volumes.
+/// Kubernetes runs a hook at each stop, including a full shutdown. With `leave` in the hook, the
+/// pods would empty their volumes.
 #[test]
 fn the_pods_stop_by_sigterm_alone() {
     assert!(!files::pods_have_hooks());
@@ -101,7 +104,7 @@ fn the_program_knows_every_option_and_variable_of_the_files() {
     let mut help = String::new();
     for command in &commands {
         let mut arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
-        // It is reached only if all before it is understood.
+        // `--help` takes effect only if all arguments before it are valid.
         arguments.push("--help");
         let ended = sandbox.run(&arguments, "");
         assert_eq!(ended.code, Some(0), "{command:?}: {}", ended.stderr);

@@ -1,5 +1,6 @@
-//! Clients that count. Each rewards a player of its own, one point at a time, at whatever node answers. It tries again until it has the
-//! answer, always under the same id. So every answer has to be the number of its rewards.
+//! Clients that check exactly-once semantics. Each rewards its own player, one point at a time,
+//! through whichever node answers. It retries with the same id until it has the reply. So every
+//! reply must equal the number of its rewards.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{ChildStdin, ChildStdout, Stdio};
@@ -14,14 +15,14 @@ use crate::support::wait_until;
 
 /// How many clients there are.
 const CLIENTS: usize = 3;
-/// Between two requests of one client: all tests share the machine.
+/// The pause between two requests of one client, since all tests share the machine.
 const PAUSE: Duration = Duration::from_millis(20);
-/// What a node says that has carried out an earlier try, and no longer has the answer.
+/// The error of a node that executed an earlier attempt, and no longer has the reply.
 const DONE: &str = "carried out, but the answer is lost";
-/// What a shell says whose node has ended before it got the question.
+/// The error of a shell whose node ended before it got the request.
 const ENDED: &str = "does not run any more";
 
-/// Clients at work.
+/// The running clients.
 pub(super) struct Clients<'a> {
     platform: &'a dyn Platform,
     rewards: [AtomicU64; CLIENTS],
@@ -29,7 +30,8 @@ pub(super) struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    /// Runs them while `disturb` does its worst. Then every node has the total of each.
+    /// Runs the clients while `disturb` injects faults. Then checks each client's total on every
+    /// node.
     pub(super) fn run(platform: &'a dyn Platform, disturb: impl FnOnce(&Self)) {
         let clients = Self {
             platform,
@@ -37,7 +39,7 @@ impl<'a> Clients<'a> {
             stop: AtomicBool::new(false),
         };
         thread::scope(|scope| {
-            // Also when `disturb` fails: the scope waits for the clients.
+            // Stop the clients also if `disturb` panics, since the scope waits for them.
             let _stopped = Stopped(&clients.stop);
             for number in 0..CLIENTS {
                 let clients = &clients;
@@ -57,7 +59,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Waits until each client has been answered some more times.
+    /// Waits until each client has made progress.
     pub(super) fn get_on(&self) {
         let rewards = || self.rewards.each_ref().map(|it| it.load(Ordering::Relaxed));
         let before = rewards();
@@ -79,7 +81,7 @@ impl<'a> Clients<'a> {
             wait_until("a client is answered", || {
                 let rewarded = self.is_rewarded(&mut shell, &reward, total);
                 if !rewarded {
-                    // At another node, or at one that is there by now.
+                    // Retry on another node, or on one that has started since.
                     let names = self.platform.names();
                     let node = nodes
                         .next()
@@ -93,7 +95,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Asks for one more point. Returns whether the player has it for certain.
+    /// Requests one more point. Returns whether the player certainly got it.
     fn is_rewarded(&self, shell: &mut Option<Shell>, reward: &str, total: u64) -> bool {
         let Some(answer) = shell.as_mut().and_then(|shell| shell.ask(reward)) else {
             return false;
@@ -123,7 +125,7 @@ impl Drop for Stopped<'_> {
     }
 }
 
-/// A shell in a node, as an operator opens it.
+/// A shell attached to a node, as an operator opens it.
 struct Shell {
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
@@ -132,7 +134,7 @@ struct Shell {
 }
 
 impl Shell {
-    /// None if the node does not run any more.
+    /// Opens a shell. None if the node is no longer running.
     fn open(platform: &dyn Platform, node: &str) -> Option<Self> {
         let mut command = platform.beside(node, &["--remsh", "app", "--concurrent"])?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -146,7 +148,8 @@ impl Shell {
         })
     }
 
-    /// The one line that a command is answered with. None if the node or its machine ends before.
+    /// Runs a command, and returns its one line of output. None if the node or its machine ends
+    /// first.
     fn ask(&mut self, line: &str) -> Option<String> {
         self.asked += 1;
         writeln!(self.stdin, "{line}").ok()?;

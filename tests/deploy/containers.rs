@@ -1,5 +1,5 @@
-//! Containers behind one name, as Docker runs the compose file: each one that is started has a new name and a new address, and no
-//! files but those of the volume.
+//! Containers behind one service name, as Docker runs the compose file. Each new container has a
+//! new name and a new address, and keeps no files but those of the volume.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,7 @@ pub(super) struct Containers {
 
 impl Containers {
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit the setup.
     pub(super) fn new() -> Result<Self, String> {
         Ok(Self {
             machines: Machines::named(STARTS_MAX, |name, address| {
@@ -37,7 +37,8 @@ impl Containers {
         })
     }
 
-    /// The same in a swarm that starts each container on another machine, and so with an empty volume.
+    /// Simulates a swarm that starts each container on a different machine, and so with an empty
+    /// volume.
     pub(super) fn on_new_machines(self) -> Self {
         Self {
             share_a_volume: false,
@@ -45,7 +46,7 @@ impl Containers {
         }
     }
 
-    /// Gives the container with that root its volume, and creates the volume if it is new.
+    /// Mounts the volume into the container with that root, and creates the volume if it is new.
     fn mount_volume(&self, root: &Path) {
         let volume = match self.share_a_volume {
             true => self.machines.sandbox.path("volume"),

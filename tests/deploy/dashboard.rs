@@ -1,4 +1,4 @@
-//! The dashboard for Grafana, compared with the metrics of a real node.
+//! Compares the Grafana dashboard with the metrics of a real node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
                 .or_default()
                 .extend(labels.clone());
         }
-        // Such as state="awake". Those with variables are about the labels of Prometheus.
+        // Matchers such as `state="awake"`. Those with variables refer to Prometheus's own labels.
         for matcher in lists(&query, "{", '}').flat_map(|list| list.split(',')) {
             let is_known = matcher.contains('$') || metrics.contains(matcher.trim());
             assert!(is_known, "no metric has {matcher}");
@@ -42,7 +42,8 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
     );
 }
 
-/// The node has a lease, a disk and a call, since it leaves out the metrics of what it lacks.
+/// Scrapes a node that has a lease, a disk and a call, since a node omits the metrics of features
+/// that it does not use.
 fn metrics_of_a_node() -> String {
     let cluster = Cluster::empty(Sandbox::calm());
     let spec = |name| with_door(&cluster.sandbox, cluster.spec(name));
@@ -69,7 +70,7 @@ fn names_in(metrics: &str) -> Names {
     names
 }
 
-/// The query of each line and of each variable, with its legend.
+/// The query of each panel target and of each variable, with its legend.
 fn queries() -> Vec<(String, String)> {
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();

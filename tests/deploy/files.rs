@@ -1,4 +1,5 @@
-//! What the files of `examples/deploy` say: how a container and a pod are started, and how their health is checked.
+//! Parses the files of `examples/deploy`: how a container and a pod are started, and how their
+//! health is checked.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -13,18 +14,19 @@ const IMAGE: &str = include_str!("../../examples/deploy/Containerfile");
 const COMPOSE: &str = include_str!("../../examples/deploy/compose.yaml");
 const KUBERNETES: &str = include_str!("../../examples/deploy/kubernetes.yaml");
 
-/// What the base of the image sets.
+/// The `PATH` that the base image sets.
 const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
 
-/// The tests stop many nodes, and have no balancer that a node would have to wait for.
+/// Disables draining. The tests stop many nodes, and have no load balancer that a node would have
+/// to wait for.
 pub(super) const NO_DRAIN: &str = "STATEKEEPER_HTTP_DRAIN=0";
 
 /// How a container is started.
 #[derive(Debug)]
 pub(super) struct Container {
-    /// The number of its user, and of that user's group.
+    /// The uid of its user, which is also the gid.
     pub(super) user: u32,
-    /// `NAME=VALUE`, each.
+    /// The environment, as `NAME=VALUE` entries.
     pub(super) variables: Vec<String>,
     pub(super) command: Vec<String>,
 }
@@ -46,12 +48,13 @@ impl Container {
         }
     }
 
-    /// What runs its command, as its user.
+    /// The command line that runs the container's command as its user.
     pub(super) fn first_process(&self) -> Vec<String> {
         self.as_user(&self.command)
     }
 
-    /// What runs the program beside it, as `docker exec` and the probes of Kubernetes do.
+    /// The command line that runs the binary in the container, as `docker exec` and Kubernetes
+    /// probes do.
     pub(super) fn beside(&self, arguments: &[&str]) -> Vec<String> {
         let program = [&*self.command[0]];
         self.as_user(&[&program, arguments].concat())
@@ -65,7 +68,7 @@ impl Container {
         line
     }
 
-    /// One of the compose file.
+    /// A container of the compose file.
     pub(super) fn composed() -> Self {
         let service = service();
         let mut container = Self::new(words(&service["command"]));
@@ -75,13 +78,13 @@ impl Container {
         container
     }
 
-    /// That of the pod of this name.
+    /// The container of the pod of this name.
     pub(super) fn of_pod(name: &str) -> Self {
         let node = pod();
         let named = |word: String| word.replace("$(POD)", name);
         let mut container = Self::new(words(&node["args"]).into_iter().map(named).collect());
         let variables = node["env"].as_array().expect("a list");
-        // The others come from the pod itself.
+        // The other variables come from the pod itself.
         let fixed = variables.iter().filter(|it| it["value"].is_string());
         let fixed = fixed.map(|it| format!("{}={}", word(&it["name"]), word(&it["value"])));
         container.variables.extend(fixed);
@@ -89,31 +92,31 @@ impl Container {
     }
 }
 
-/// What runs the command that follows as that user. It ends with its parent.
+/// The prefix that runs a command as that user. The command is killed when its parent ends.
 pub(super) fn as_user(user: u32) -> Vec<String> {
     let line = format!("setpriv --reuid {user} --regid {user} --clear-groups --pdeathsig KILL");
     line.split(' ').map(str::to_owned).collect()
 }
 
-/// The command with which a container of the image asks its node whether it is healthy.
+/// The health check command of the image.
 pub(super) fn health_check() -> Vec<String> {
     let (_, command) = IMAGE.split_once(" CMD ").expect("a health check");
     words(&json(command))
 }
 
-/// The command that the compose file has in its place.
+/// The health check command with which the compose file overrides it.
 pub(super) fn composed_health_check() -> Vec<String> {
     let test = words(&service()["healthcheck"]["test"]);
     assert_eq!(test[0], "CMD", "the image has no shell");
     test[1..].to_vec()
 }
 
-/// The command that Kubernetes runs beside the node of a pod, until the pod has started.
+/// The startup probe, which Kubernetes runs beside a pod's node until the pod has started.
 pub(super) fn startup_probe() -> Vec<String> {
     words(&pod()["startupProbe"]["exec"]["command"])
 }
 
-/// What Kubernetes asks for in that probe, if the pod has that address.
+/// The URL of that Kubernetes probe, for a pod with that address.
 pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
     let get = &pod()[probe]["httpGet"];
     format!(
@@ -123,14 +126,14 @@ pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
     )
 }
 
-/// The port of the pods to which the service for clients leads.
+/// The pods' target port of the service for clients.
 pub(super) fn clients_port() -> u64 {
     let all = documents(KUBERNETES);
     let service = all.iter().find(|it| it["metadata"]["name"] == "game-http");
     pod_port(&service.expect("a service")["spec"]["ports"][0]["targetPort"])
 }
 
-/// How long each platform lets a node stop before it kills the node.
+/// The grace period of each platform: how long it lets a node stop before it kills the node.
 pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
     let after = |file: &'static str, start: &str| {
         let (_, rest) = file
@@ -150,12 +153,13 @@ pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
     ]
 }
 
-/// Whether Kubernetes runs something in a pod before it sends SIGTERM.
+/// Whether Kubernetes runs a lifecycle hook in a pod before it sends SIGTERM.
 pub(super) fn pods_have_hooks() -> bool {
     pod().get("lifecycle").is_some()
 }
 
-/// Where the containers of the compose file have their volume, and its owner. Docker takes the owner from the image.
+/// The mount point and the owner of the compose file's volume. Docker takes the owner from the
+/// image.
 pub(super) fn composed_volume() -> (String, u32) {
     let compose = &documents(COMPOSE)[0];
     let mount = word(&compose["services"]["game"]["volumes"][0]);
@@ -167,7 +171,7 @@ pub(super) fn composed_volume() -> (String, u32) {
     (place.to_owned(), owner)
 }
 
-/// Every variable of the program that one of the files names.
+/// Every environment variable of the binary that one of the files names.
 pub(super) fn variables() -> BTreeSet<&'static str> {
     let is_other = |letter: char| !letter.is_ascii_uppercase() && letter != '_';
     let words = |file: &'static str| file.split(is_other);
@@ -207,21 +211,21 @@ fn documents(text: &str) -> Vec<Value> {
     documents.map(read).collect()
 }
 
-/// What follows an instruction of the image.
+/// The arguments of the first instruction of that name in the Containerfile.
 fn instruction(name: &str) -> &'static str {
     instructions(name)
         .next()
         .unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// The same for each instruction of that name.
+/// The arguments of each instruction of that name.
 fn instructions(name: &str) -> impl Iterator<Item = &'static str> {
     IMAGE
         .lines()
         .filter_map(move |line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
-/// The value at the beginning of a text.
+/// Parses the JSON value at the beginning of a text.
 fn json(text: &str) -> Value {
     let mut values = serde_json::Deserializer::from_str(text).into_iter();
     values.next().expect("a value").expect("JSON")

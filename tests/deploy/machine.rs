@@ -1,5 +1,5 @@
-//! Machines, containers and pods: each has a folder of its own as its root, a name of its own, processes that see no others, and a
-//! cable to the switch of all.
+//! Simulates machines, containers and pods with Linux namespaces. Each has its own root directory,
+//! host name and processes, and a cable to a shared switch.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -18,10 +18,10 @@ use crate::support::node::lock;
 use crate::support::sandbox::{Killed, PROGRAM, Sandbox};
 use crate::support::{wait_for, wait_until};
 
-/// What makes a folder the root of a machine.
+/// The script that makes a directory the root of a machine.
 const MACHINE: &str = include_str!("machine.sh");
 
-/// The secret of all nodes.
+/// The cookie of all nodes.
 pub(super) const COOKIE: &str = "a secret of thirty-two characters";
 
 /// The machines of one test.
@@ -29,26 +29,26 @@ pub(super) struct Machines {
     pub(super) sandbox: Sandbox,
     network: Namespaces,
     machines: Mutex<BTreeMap<String, Machine>>,
-    /// What the name service says of a machine; none if the machines have a fixed list.
+    /// Builds a machine's entry in the name service. None if the machines have a fixed hosts file.
     entry: Option<Entry>,
 }
 
 /// The line of a hosts file for a machine of that name, with that address.
 type Entry = fn(&str, Ipv4Addr) -> String;
 
-/// Dropped, it vanishes with all its processes.
+/// A running machine. When it is dropped, it vanishes with all its processes.
 struct Machine {
     cable: usize,
     root: PathBuf,
-    /// The first process, as this system numbers it.
+    /// The host's pid of the machine's first process.
     first: u32,
-    /// What started it. This ends after it.
+    /// The process that started the first one, and that ends after it.
     parent: Killed,
 }
 
 impl Machines {
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit the setup.
     pub(super) fn new(cables: usize) -> Result<Self, String> {
         let cables: Vec<String> = (0..cables).map(|cable| cable.to_string()).collect();
         let cables: Vec<&str> = cables.iter().map(String::as_str).collect();
@@ -60,10 +60,10 @@ impl Machines {
         })
     }
 
-    /// The same with a name service, which knows the machines that run.
+    /// Like `new`, with a name service that lists the running machines.
     ///
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit the setup.
     pub(super) fn named(cables: usize, entry: Entry) -> Result<Self, String> {
         let machines = Self::new(cables)?;
         Ok(Self {
@@ -77,7 +77,7 @@ impl Machines {
         self.network.address(&cable.to_string())
     }
 
-    /// Starts a machine: `root` is its folder, and `command` its first process.
+    /// Starts a machine: `root` is its root directory, and `command` its first process.
     pub(super) fn start(
         &self,
         name: &str,
@@ -112,7 +112,7 @@ impl Machines {
         self.publish();
     }
 
-    /// The machines that run, and their addresses.
+    /// The running machines, and their addresses.
     pub(super) fn machines(&self) -> Vec<(String, Ipv4Addr)> {
         let machines = lock(&self.machines);
         let place =
@@ -132,7 +132,8 @@ impl Machines {
         Some(enter)
     }
 
-    /// Tells the first process of a machine to end. Its end is that of the machine.
+    /// Sends SIGTERM to the first process of a machine, and waits until the machine has ended with
+    /// it.
     pub(super) fn terminate(&self, name: &str) {
         let mut machine = self.take(name);
         machine.signal(Signal::SIGTERM);
@@ -140,18 +141,18 @@ impl Machines {
         self.publish();
     }
 
-    /// A machine and its network are gone at once: nobody is told.
+    /// Makes a machine and its network vanish at once, so that no peer is notified.
     pub(super) fn lose(&self, name: &str) {
         let machine = self.take(name);
         let cable = machine.cable.to_string();
         self.network.cut(&cable);
         drop(machine);
-        // For the next machine at this cable.
+        // Reconnect the cable for the next machine.
         self.network.heal(&cable);
         self.publish();
     }
 
-    /// Writes what the name service knows. All machines see it.
+    /// Writes the name service's entries into the hosts file of every machine.
     fn publish(&self) {
         let Some(entry) = self.entry else { return };
         let machines = self.machines().into_iter();
@@ -172,7 +173,7 @@ impl Machine {
         self.parent.0.try_wait().expect("its status").is_none()
     }
 
-    /// Signals the first process. If that has ended, another one may have its number.
+    /// Signals the first process, unless it has ended: its pid may then have been reused.
     fn signal(&mut self, signal: Signal) {
         if self.runs() {
             let first = Pid::from_raw(self.first.cast_signed());
@@ -190,7 +191,7 @@ impl Drop for Machine {
     }
 }
 
-/// Gives a machine the names of others. It asks no name server.
+/// Writes a machine's hosts file. The machine uses no DNS.
 pub(super) fn write_names(root: &Path, names: &str) {
     write(
         root,
@@ -200,13 +201,13 @@ pub(super) fn write_names(root: &Path, names: &str) {
     write(root, "etc/hosts", &format!("127.0.0.1 localhost\n{names}"));
 }
 
-/// Gives a file or a folder an owner and a mode.
+/// Sets the owner and the mode of a file or a directory.
 pub(super) fn give(path: &Path, user: u32, group: u32, mode: u32) {
     chown(path, Some(user), Some(group)).expect("its owner");
     fs::set_permissions(path, Permissions::from_mode(mode)).expect("its mode");
 }
 
-/// Writes a file of a machine. Nobody ever reads half of it.
+/// Writes a file of a machine atomically.
 pub(super) fn write(root: &Path, file: &str, text: &str) {
     let (path, draft) = (root.join(file), root.join("draft"));
     fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");

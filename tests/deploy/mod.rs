@@ -1,10 +1,11 @@
-//! The files of `examples/deploy`, each on its platform: on machines with systemd, in containers behind one name, in the pods of
-//! Kubernetes. The story is the same everywhere. What differs is what a platform does when it starts, stops or loses a node.
+//! Runs the files of `examples/deploy`, each on its platform: machines with systemd, containers
+//! behind one service name, and Kubernetes pods. The scenario is the same everywhere. The platforms
+//! differ in how they start, stop and lose a node.
 //!
 //! ```text
-//!   platforms: systemd  containers  pods      names, addresses, folders, users and options, as the files have them
-//!                  └────────┼────────┘
-//!                        machine              a root, a name, processes and a cable: namespaces, which need root
+//!   systemd  containers  pods    names, addresses, directories, users and options from the files
+//!      └─────────┼────────┘
+//!             machine            a root, a name, processes and a cable: namespaces (need root)
 //! ```
 
 mod checkers;
@@ -25,28 +26,30 @@ use self::machine::Machines;
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-/// A platform runs the nodes.
+/// A deployment platform that runs the nodes.
 trait Platform: Sync {
-    /// Starts one more node, or one that was stopped or lost: whichever comes next here.
+    /// Starts a new node, or one that was stopped or lost: whichever comes next on this platform.
     fn start(&self);
 
-    /// Ends a node as this platform does.
+    /// Stops a node gracefully, as this platform does.
     fn stop(&self, node: &str);
 
-    /// The machine of a node vanishes.
+    /// Makes the machine of a node vanish without warning.
     fn lose(&self, node: &str);
 
-    /// What the nodes run on.
+    /// The machines that the nodes run on.
     fn machines(&self) -> &Machines;
 
-    /// The nodes that run.
+    /// The names of the running nodes.
     fn names(&self) -> Vec<String>;
 
-    /// The program with these arguments, where that node runs. None if it does not run.
+    /// A command that runs the binary with these arguments beside that node. None if the node is
+    /// not running.
     fn beside(&self, node: &str, arguments: &[&str]) -> Option<Command>;
 }
 
-/// A year in the life of a cluster. No acknowledged reward is lost, and none counts twice.
+/// Simulates a year of operations: a rolling restart, a lost machine, and scaling up and down. No
+/// acknowledged reward is lost, and none counts twice.
 fn live_through(platform: &dyn Platform) {
     (0..3).for_each(|_| platform.start());
     all_serve(platform);
@@ -74,7 +77,8 @@ fn live_through(platform: &dyn Platform) {
     });
 }
 
-/// Stops the three nodes in each way, and starts them again. No acknowledged reward is lost, and none counts twice.
+/// Stops all three nodes, first at once and then one by one, and restarts them each time. No
+/// acknowledged reward is lost, and none counts twice.
 fn stop_whole_and_start_again(platform: &dyn Platform) {
     let start = |clients: &Clients<'_>| {
         (0..3).for_each(|_| platform.start());
@@ -97,11 +101,13 @@ fn stop_whole_and_start_again(platform: &dyn Platform) {
     });
 }
 
-/// Cuts the power of the three nodes, and starts them again. A reward that was on their disks is still there.
+/// Simulates a power loss of all three nodes, and a cold start. A reward that was on their disks
+/// survives.
 fn lose_whole_and_start_again(platform: &dyn Platform) {
     let first = &platform.names()[0];
     assert_eq!(answer(platform, first, "reward_player saver 7"), "7\n");
-    // A restart changes the view, and all that is older than the view is on disk when the cluster is safe.
+    // A restart changes the view, and everything older than the view is on disk when the cluster is
+    // safe.
     platform.stop(first);
     platform.start();
     all_are_safe(platform);
@@ -121,7 +127,7 @@ fn all_serve(platform: &dyn Platform) {
     );
 }
 
-/// Waits until each node says that the next one may be stopped.
+/// Waits until each node reports that the next one may be stopped.
 fn all_are_safe(platform: &dyn Platform) {
     all_pass(platform, &files::startup_probe());
 }
@@ -137,14 +143,14 @@ fn all_pass(platform: &dyn Platform, check: &[String]) {
     }
 }
 
-/// What a shell in that node prints for a command.
+/// Returns what a shell attached to that node prints for a command.
 fn answer(platform: &dyn Platform, node: &str, line: &str) -> String {
     let command = platform.beside(node, &["--remsh", "app", "--eval", line]);
     let answer = command.expect("it runs").output().expect("it starts");
     String::from_utf8_lossy(&[answer.stdout, answer.stderr].concat()).into_owned()
 }
 
-/// Starts three nodes, and stops them whole in each way.
+/// Starts three nodes, and takes them through each kind of full shutdown and a power loss.
 fn survive_each_stop_of_all(platform: &dyn Platform) {
     (0..3).for_each(|_| platform.start());
     all_serve(platform);
@@ -176,7 +182,8 @@ fn pods_have_their_players_after_a_stop_of_all() {
     }
 }
 
-/// The update that the compose file shows leaves five folders in the volume, and the members have not the first three.
+/// The rolling update that the compose file shows leaves five stores in the volume, and the
+/// members' stores are not the first three.
 #[test]
 fn after_an_update_without_a_pause_containers_find_the_folders_of_the_members() {
     let containers = match containers::Containers::new() {
@@ -210,7 +217,7 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
         Ok(machines) => machines,
         Err(reason) => return skipped("machines with systemd, which need root", &reason),
     };
-    // The first one waits for the others all the time.
+    // The first node keeps waiting for the others throughout.
     (0..2).for_each(|_| machines.start());
     let restarts = |name| machines.systemctl(name, &["show", "--value", "--property=NRestarts"]);
     let freeze = ["kill", "--kill-who=main", "--signal=STOP"];
@@ -245,7 +252,8 @@ fn when_most_containers_vanish_at_once_their_successors_go_on_from_their_folders
     all_serve(&containers);
 }
 
-/// Nobody can know that they are gone for good: their successors have other names, and other folders.
+/// Nobody can know that the containers are gone for good: their successors have different names and
+/// different stores.
 #[test]
 fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_that_helps() {
     let containers = match containers::Containers::new() {
@@ -263,7 +271,7 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
         let (_, rest) = refused.split_once("or type '")?;
         Some(rest.split_once('\'')?.0.to_owned())
     });
-    // The silence of a node has to last for a while.
+    // A node must have been silent for a while before it can be forgotten.
     wait_until(&command, || answer(&command) == "ok\n");
     all_serve(&containers);
 }
@@ -276,7 +284,8 @@ fn pods_go_through_a_year_without_a_loss() {
     }
 }
 
-/// Two of three pods are lost at once. They come back, and those that were removed before, as the file says, do not.
+/// Two of three pods are lost at once, and come back. The pods that were removed earlier, as the
+/// file describes, do not.
 #[test]
 fn pods_that_were_scaled_down_are_not_waited_for() {
     let pods = match pods::Pods::new() {

@@ -1,4 +1,4 @@
-//! Pods of Kubernetes: each start of a pod gives it a new address. Its name and its volume stay.
+//! Kubernetes pods: each start gives a pod a new address. Its name and its volume stay.
 
 use std::fs;
 use std::process::Command;
@@ -19,7 +19,7 @@ pub(super) struct Pods {
 
 impl Pods {
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit the setup.
     pub(super) fn new() -> Result<Self, String> {
         Ok(Self {
             machines: Machines::named(STARTS_MAX, |name, address| {

@@ -1,4 +1,5 @@
-//! What each platform asks a node about its health, and how clients get in. The questions are those of the files.
+//! Tests each platform's liveness and readiness probes, as the files define them, and client access
+//! to the HTTP API.
 
 use std::process::Command;
 
@@ -11,15 +12,16 @@ use crate::support::http::TOKEN;
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
 
-/// The commands that ask the first node, on its machine.
+/// The commands that probe the first node, on its machine.
 struct Probes {
     alive: Vec<String>,
     ready: Vec<String>,
-    /// Where clients on other machines find a door.
+    /// The URL at which clients on other machines reach the HTTP API.
     door: String,
 }
 
-/// The platform has started its first node. That one lives, and is ready only when the others are there. Clients need the token.
+/// Checks that the first node, which the platform has started, is alive but becomes ready only when
+/// the others are up. Clients need the token.
 fn first_node_is_alive_before_it_is_ready(platform: &dyn Platform, probes: &Probes) {
     let first = &platform.names()[0];
     wait_until("it is alive", || passes(platform, first, &probes.alive));
@@ -39,7 +41,7 @@ fn first_node_is_alive_before_it_is_ready(platform: &dyn Platform, probes: &Prob
 
 fn passes(platform: &dyn Platform, node: &str, command: &[String]) -> bool {
     let mut command = platform.machines().beside(node, command).expect("it runs");
-    // The variables of this test may name a proxy.
+    // The environment of this test may set a proxy.
     command.env_clear().env("PATH", "/usr/bin:/bin");
     command.output().expect("it starts").status.success()
 }
@@ -48,7 +50,7 @@ fn curl(url: &str) -> Vec<String> {
     ["curl", "--fail", url].map(str::to_owned).into()
 }
 
-/// Whether this machine has these programs. If not, the test is named as skipped.
+/// Whether these programs are installed. If not, the test is reported as skipped.
 fn has(programs: &[&str]) -> bool {
     let is_missing = |it: &&&str| Command::new(it).arg("--help").output().is_err();
     let missing = programs.iter().find(is_missing);
@@ -69,7 +71,7 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
         Err(reason) => return skipped("pods, which need root", &reason),
     };
     pods.start();
-    // Kubernetes asks at the address of the pod, not on its loopback.
+    // Kubernetes probes the pod's address, not its loopback.
     let address = pods.machines().address(0);
     let probes = Probes {
         alive: curl(&files::probe_url("livenessProbe", address)),
@@ -79,7 +81,7 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     first_node_is_alive_before_it_is_ready(&pods, &probes);
 }
 
-/// Swarm takes the check of the image, and lets a container find only those that pass it.
+/// Swarm uses the image's health check, and lets a container discover only those that pass it.
 #[test]
 fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compose() {
     let containers = match Containers::new() {

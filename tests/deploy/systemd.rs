@@ -1,4 +1,4 @@
-//! Machines with fixed names and addresses, and systemd, which runs the unit as it is.
+//! Machines with fixed names and addresses, on which systemd runs the unmodified unit.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,30 +15,30 @@ use crate::support::wait_until;
 
 /// The names that the unit lists, and two more.
 const MACHINES: [&str; 5] = ["host1", "host2", "host3", "host4", "host5"];
-/// What makes the first process of a machine systemd.
+/// The script that starts systemd as the first process of a machine.
 const BOOT: &str = include_str!("systemd.sh");
 const SYSTEMD: &str = "/lib/systemd/systemd";
-/// A unit of every system that the unit of a node needs, and here does nothing.
+/// An empty stub for the standard targets that the node's unit depends on.
 const TARGET: &str = "[Unit]\nDefaultDependencies=no\n";
-/// The number of the unit's user.
+/// The uid of the unit's user.
 const USER: u32 = 970;
 /// That user's home.
 const HOME: &str = "var/lib/statekeeper";
 
 pub(super) struct Systemd {
     machines: Machines,
-    /// Where this system shows its groups of processes.
+    /// The mount point of the host's cgroups.
     groups: PathBuf,
-    /// The machines whose node is to run.
+    /// The machines whose node should be running.
     on: Mutex<BTreeSet<&'static str>>,
     settings: &'static str,
 }
 
 impl Systemd {
-    /// Machines on which these settings take the place of those in the unit.
+    /// Creates machines on which these settings override those in the unit.
     ///
     /// # Errors
-    /// What this user or this system does not permit.
+    /// This user or this system does not permit the setup.
     pub(super) fn new(settings: &'static str) -> Result<Self, String> {
         if !Path::new(SYSTEMD).exists() {
             return Err(format!("there is no {SYSTEMD}"));
@@ -90,12 +90,12 @@ impl Systemd {
         self.machines.start(name, cable, &root, &systemd);
     }
 
-    /// The group of a machine's processes. No other test has one of that name.
+    /// The name of a machine's cgroup, which no other test uses.
     fn group(&self, name: &str) -> String {
         format!("statekeeper-{}-{name}", self.machines.sandbox.addr(0).ip())
     }
 
-    /// What systemctl answers on a machine. None if it fails.
+    /// Runs systemctl on a machine, and returns its output. None if it fails.
     pub(super) fn systemctl(&self, name: &str, arguments: &[&str]) -> Option<String> {
         let command = [&["systemctl"], arguments, &["statekeeper"]].concat();
         let done = self
@@ -173,13 +173,13 @@ fn groups() -> Option<PathBuf> {
     mounts.lines().find_map(place)
 }
 
-/// Removes a group, and those in it. Its processes have ended.
+/// Removes a cgroup and its children. Its processes have ended.
 fn remove(group: &Path) {
     for inner in fs::read_dir(group).into_iter().flatten().flatten() {
         if inner.path().is_dir() {
             remove(&inner.path());
         }
     }
-    // Few machines have been switched on.
+    // This fails for machines that were never booted.
     let _ = fs::remove_dir(group);
 }

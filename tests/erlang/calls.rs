@@ -1,4 +1,4 @@
-//! Calls from Erlang: their terms, their order, and their failures.
+//! Calls from Erlang: their conversion, their order, and their failures.
 
 use std::thread;
 
@@ -108,7 +108,7 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
     let far = cluster.node(1).server::<Cart>("far");
     let made = far.call(|to| Call::AddItem("a".to_owned(), 1, to));
     assert_eq!(scene.runtime.block_on(made), Ok(1));
-    // These are more than the door takes at a time.
+    // These casts exceed the listener's backpressure limit.
     let notes = format!(
         r#"Cart = {{cart, '{}'}}, Notes = lists:seq(1, 700),
         [gen_server:cast(Cart, {{Key, {{note, I}}}}) || I <- Notes, Key <- [near, far]],
@@ -142,7 +142,7 @@ fn several_shells_with_many_callers_get_an_exact_total() {
     let callers = "Me = self(), Callers = [spawn(fun() -> [Call({a, {add_item, a, 1}}) || _ <- lists:seq(1, 100)], Me ! self() end)
         || _ <- lists:seq(1, 8)], length([receive C -> C end || C <- Callers])";
     with_shell(|epmd, scene, shell| {
-        // The last one gets its name from the door.
+        // The last shell gets its name from the listener.
         let others = ["second", "third", "undefined"].map(|name| scene.shell(epmd, name, &[]));
         thread::scope(|threads| {
             for mut other in others {

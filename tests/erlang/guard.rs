@@ -1,4 +1,5 @@
-//! Who gets in, and what others can do to the door. A peer of our own needs no Erlang.
+//! Authentication and limits of the Erlang listener. The tests with our own fake peer need no
+//! Erlang.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,7 +16,7 @@ use crate::support::{PATIENCE, wait_for};
 const HELLO: &[u8] = b"N\0\0\0\x0d\x07\xdf\x7f\xbd\0\0\0\x09\0\x03a@b";
 const TICK: [u8; 4] = [0; 4];
 
-/// A scene whose epmd is a port at which nobody answers.
+/// Creates a scene whose epmd is a port at which nobody answers.
 fn without_epmd() -> (Scene, TcpListener) {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = silent.local_addr().expect("a port").port();
@@ -32,7 +33,7 @@ impl Peer {
         Self(stream)
     }
 
-    /// None if the door does not prove the cookie in its turn.
+    /// Runs the handshake. None if the listener does not prove the cookie in turn.
     fn admitted(scene: &Scene, cookie: &str) -> Option<Self> {
         let mut peer = Self::connect(scene);
         peer.send(HELLO);
@@ -43,7 +44,7 @@ impl Peer {
         Some(peer)
     }
 
-    /// Answers the door's challenge, and sends 7 as our own.
+    /// Answers the listener's challenge, and sends 7 as our own.
     fn prove(&mut self, cookie: &str, challenge: &[u8]) {
         let number = u32::from_be_bytes(challenge[9..13].try_into().expect("a number"));
         let proof = md5::compute(format!("{cookie}{number}")).0;
@@ -55,7 +56,7 @@ impl Peer {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        // The door may have hung up.
+        // The listener may have closed the connection.
         let _ = self.0.write_all(bytes);
     }
 
@@ -72,7 +73,7 @@ impl Peer {
         self.0.read_exact(&mut answer).is_ok() && answer == TICK
     }
 
-    /// Whether the door has hung up, and has said nothing more.
+    /// Whether the listener has closed the connection without sending more.
     fn is_closed(&mut self) -> bool {
         match self.0.read(&mut [0]) {
             Ok(count) => count == 0,
@@ -137,7 +138,8 @@ fn a_door_does_not_open_with_a_bad_cookie_file_or_a_name_that_is_taken() {
 fn silent_connections_push_out_each_other_and_nobody_else() {
     let (scene, _silent) = without_epmd();
     let mut early = Peer::admitted(&scene, COOKIE).expect("it has the cookie");
-    // This one has stopped in the middle, so only the limit ends it before its time.
+    // This peer stops in the middle of its handshake, so only the connection limit can end it
+    // before the timeout.
     let mut first = Peer::connect(&scene);
     first.send(HELLO);
     let challenge = [first.receive(), first.receive()][1]

@@ -1,4 +1,4 @@
-//! How Erlang finds the node, watches its processes, and sees it go.
+//! How Erlang discovers the node, monitors its processes, and sees it shut down.
 
 use futures_util::FutureExt;
 
@@ -22,7 +22,7 @@ fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_door() {
         assert_eq!(shell.ask(ends), "[noconnection,noconnection,nodedown]");
         wait_until("epmd forgets the name", || !epmd.knows("shop"));
 
-        // The same name in its next life has other processes.
+        // The next incarnation of the same name has different pids.
         let door = scene.builder(epmd.port).expose::<Cart>().open();
         let _door = scene.runtime.block_on(door).expect("a door");
         shell.check(&[
@@ -64,7 +64,7 @@ fn ticks_keep_a_connection_that_is_idle_and_one_that_the_door_does_not_read() {
     assert_eq!(idle.ask("net_adm:ping(N), monitor_node(N, true)"), "true");
     full.check(&[
         ("net_adm:ping(N), monitor_node(N, true), [gen_server:cast({lab, N}, wait) || _ <- lists:seq(1, 2000)], ok", "ok"),
-        // Erlang gives up a silent node after 6 to 10 s.
+        // Erlang drops a silent node after 6 to 10 s.
         ("receive Down -> Down after 11000 -> up end", "up"),
     ]);
     idle.check(&[
@@ -82,7 +82,8 @@ fn casts_count_although_their_sender_has_hung_up() {
     with_shell(|epmd, scene, shell| {
         let casts = "gen_server:cast({lab, N}, wait), gen_server:cast({lab, N}, {open, 2}), rpc:call(N, lab, echo, [1]), disconnect_node(N)";
         assert_eq!(shell.ask(casts), "true");
-        // The first cast takes what we open. We get through twice only if the second one is carried out.
+        // The first cast consumes the permit that we add. Both waits return only if the second cast
+        // is executed.
         let after =
             "rpc:call(N, lab, open, [1]), rpc:call(N, lab, wait, []), rpc:call(N, lab, wait, [])";
         assert_eq!(scene.shell(epmd, "second", &[]).ask(after), "ok");
