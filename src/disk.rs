@@ -1,19 +1,23 @@
-//! Keeps the records of a node in files.
+//! The storage engine: keeps the records of a node in an append-only log of checksummed files, with
+//! compaction.
 //!
 //! ```text
-//!   memory ── changed records ──▶ write ──▶ file 7 │ file 8 │ file 9 ──▶ read: every record, oldest first
-//!          ── all records, from time to time ──────────────▶ │        (then files 7 and 8 are deleted)
+//!   memory ── dirty records ──▶ write ──▶ file 7 │ file 8 │ file 9 ──▶ read, oldest first
+//!          ── all records, in a compaction ───────────────▶ │   (then files 7 and 8 are deleted)
 //! ```
 //!
-//! The memory is the index: a node that serves never reads its disk. So the [`Store`] only appends. Libraries for this job spend most
-//! of their time on an order of the keys that nobody needs here: the best of them took twenty times the processor time.
+//! Memory is the index: a serving node never reads its disk. So the [`Store`] only appends.
+//! Embedded key-value stores spend most of their time on keeping keys sorted, which is not needed
+//! here: the best of them took twenty times the CPU time.
 //!
-//! - After a power cut, everything up to the last [`sync`](Store::sync) is there, and perhaps the next batches.
-//! - A batch is there whole or not at all, unless the disk damages it.
-//! - A reader finds bytes that have changed on the disk, and tells them apart from the end that a power cut takes.
+//! - After a power loss, everything up to the last [`sync`](Store::sync) is there, and perhaps the
+//!   next batches.
+//! - A batch is atomic: it is there completely or not at all, unless the disk corrupts it.
+//! - A reader detects corrupted bytes, and distinguishes them from the torn tail that a power loss
+//!   leaves.
 //! - Damage costs only the entries that it touches.
 //!
-//! `protocol/disks.rs` decides what is written when. This module knows no rule of the cluster.
+//! `protocol/disks.rs` decides what is written when. This module has no cluster logic.
 
 mod batch;
 mod dir;
@@ -40,10 +44,10 @@ pub(crate) use room::Limit;
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::{Contents, Damage, Store};
 
-/// How an operator gets the records of stopped stores into a cluster.
+/// The advice for an operator who needs to get the records of stopped stores into a cluster.
 pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE' on the stopped or copied data directories of all nodes, then 'import FILE'";
 
-/// Names these directories in a message.
+/// Formats directories for a message.
 pub(crate) fn listed(dirs: &[std::path::PathBuf]) -> String {
     let names = dirs.iter().map(|dir| dir.display().to_string());
     names.collect::<Vec<_>>().join(", ")

@@ -1,13 +1,14 @@
-//! What a shell and a node say to each other during `export` and `import`. Only the program uses this.
+//! The protocol between a shell and a node for `export` and `import`. Only the binary uses it.
 //!
 //! ```text
-//!   file ◀── JSON ──▶ shell ── Order ──▶ door ──▶ node ── census: the backups of a range of keys
-//!                           ◀── Reply ──               └─ a request to each server: take this content
+//!   file ◀─ JSON ─▶ shell ── request ─▶ admin ──▶ node ── key scan: the backups of a key range
+//!                         ◀─ reply ──── socket         └─ a request to each actor: take this state
 //! ```
-//! The shell has the file, and turns MessagePack into JSON and back. So a node touches no path that a shell names, and programs on the
-//! library do not link `serde_json`, whose impls break their type inference. An order travels as a line of text, like any command.
+//! The shell has the file, and converts between MessagePack and JSON. So a node touches no path
+//! that a shell names, and applications do not link `serde_json`, whose impls break their type
+//! inference. A request travels as a line of text, like any command.
 //!
-//! Shells and nodes of neighbouring releases understand each other: `tests/wire` has these bytes.
+//! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 
 mod saved;
 pub mod stores;
@@ -25,56 +26,56 @@ pub use saved::{Content, Saved, SavedTimer};
 /// The first word of a line with an [`Order`].
 pub const ORDER: &str = "statekeeper:transfer";
 
-/// A node's answer to `export` and `import`. A shell that hears it carries the command out. So a program that has commands of these
-/// names keeps them. This text must never change.
+/// A node's answer to `export` and `import`. A shell that receives it runs the command itself. So
+/// an application that has its own commands of these names keeps them. This text must never change.
 pub const FOR_THE_SHELL: &str = "error: this command needs a shell that can read and write its file; install a later release of the program statekeeper";
 
-/// The most bytes of a state and the calls of its timers together.
+/// The maximum size of a state and the calls of its timers together.
 pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 
-/// The most servers in one [`Order::Import`].
+/// The maximum number of actors in one [`Order::Import`].
 pub const SERVERS_MAX: usize = 1_000;
 
-/// What a shell wants of a node.
+/// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Order {
-    /// Send the next servers.
+    /// Fetches the next page of actors.
     Export {
-        /// Where the last reply has ended. None at the beginning.
+        /// Where the last page ended. None for the first page.
         from: Option<Cursor>,
         /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while nodes are missing.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         allows_incomplete: bool,
     },
-    /// Take these servers.
+    /// Imports these actors.
     Import {
         /// At most [`SERVERS_MAX`].
         servers: Vec<Saved>,
-        /// Whether they take the place of servers that exist.
+        /// Whether they replace existing actors.
         replaces: bool,
     },
 }
 
-/// What a node says to an [`Order`].
+/// A node's reply to an [`Order`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// The servers of a range of keys.
+    /// The actors of a range of keys.
     Exported {
         /// In no order.
         servers: Vec<Saved>,
         /// None after the last range.
         next: Option<Cursor>,
-        /// The whole names of the missing nodes. If there are any, the range may lack actors.
+        /// The full names of the missing nodes. If there are any, the range may lack actors.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         missing: Vec<String>,
     },
-    /// What became of each server, in their order.
+    /// The outcome for each actor, in the order of the request.
     Imported(Vec<Imported>),
-    /// The cluster cannot answer at the moment, for this reason. The same order may succeed later.
+    /// The cluster cannot answer at the moment, for this reason. A retry may succeed.
     Later(String),
 }
 
-/// How far an export has come.
+/// The pagination cursor of an export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cursor {
     pub(crate) cluster: u64,
@@ -83,35 +84,35 @@ pub struct Cursor {
     pub(crate) from: u64,
 }
 
-/// The outcome of an import for one server.
+/// The outcome of an import for one actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Imported {
-    /// There was no such server. Now there is.
+    /// The actor did not exist, and was created.
     New,
-    /// There was such a server. It was replaced, if the order said so.
+    /// The actor existed. It was replaced if the request said so.
     Existed,
     /// As [`Reply::Later`].
     Later(String),
-    /// No try will succeed, for this reason. Nothing has changed.
+    /// No retry will succeed, for this reason. Nothing has changed.
     Refused(String),
 }
 
-/// An order, a reply or a content as bytes.
+/// Serializes a request, a reply, or the content of an actor.
 pub(crate) fn written(said: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     growing::write(said, &mut bytes).expect("our own messages have a form");
     bytes
 }
 
-/// An order or a reply as one word.
+/// Encodes a request or a reply as one word of Base64.
 pub fn word(said: &impl Serialize) -> String {
     BASE64_STANDARD.encode(written(said))
 }
 
-/// Reads what [`word`] has made.
+/// Decodes the output of [`word`].
 ///
 /// # Errors
-/// A line for the user.
+/// A message for the user.
 pub fn of_word<T: DeserializeOwned>(word: &str) -> Result<T, String> {
     let bytes = BASE64_STANDARD.decode(word).ok();
     let said = bytes.and_then(|bytes| growing::read(&bytes).ok());

@@ -1,4 +1,4 @@
-//! Disks, as a user of the library sees them: what comes back after a power cut, and after a stop of all nodes.
+//! Durability, as a user of the library sees it: what survives a power loss, and a full shutdown.
 
 mod outages;
 mod recorded;
@@ -25,7 +25,7 @@ use crate::support::{PATIENCE, until};
 
 type Res<T = ()> = Result<T, BoxError>;
 
-/// How many servers a test has if each node must own some, and keep others.
+/// How many actors a test needs so that each node owns some, and is a keeper of others.
 const SERVERS: u64 = 30;
 
 #[derive(Serialize, Deserialize)]
@@ -33,15 +33,15 @@ enum Call {
     Add(u64, ReplyTo<u64>),
     /// Adds one, and answers with the version of the new state.
     Change(ReplyTo<Version>),
-    /// Sets a timer, which tells the server of that name.
+    /// Sets a timer, which casts to the actor of that name.
     Remind(SystemTime, String, ReplyTo<()>),
     Ring(String),
     End(ReplyTo<()>),
-    /// Adds one, and casts this call to the next server, so many times more.
+    /// Adds one, and casts this call to the next actor, this many more times.
     Relay(u64, ReplyTo<()>),
 }
 
-/// Defines a server type that adds numbers, with these constants.
+/// Defines an actor type that adds numbers, with these constants.
 macro_rules! counter {
     ($type:ident, $name:literal $(, $constant:ident = $value:literal)?) => {
         struct $type;
@@ -58,7 +58,7 @@ macro_rules! counter {
 
             async fn handle_call(&self, cx: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
                 if let Call::Relay(..) = call {
-                    // A whole chain takes longer than a stop that does not wait for it.
+                    // A whole chain takes longer than a shutdown that does not drain it.
                     sleep(Duration::from_millis(60)).await;
                 }
                 handle(cx, call, total)
@@ -70,7 +70,7 @@ macro_rules! counter {
 counter!(Counter, "counter");
 counter!(Account, "account", SURE = true);
 counter!(Cache, "cache", ON_DISK = false);
-// The same type, in a release that has it on the disk.
+// The same type, in a release that persists it.
 counter!(CacheOnDisk, "cache");
 
 fn handle<G: GenServer<Call = Call>>(cx: &Context<G>, call: Call, total: &mut u64) -> Res<Answer> {
@@ -131,7 +131,7 @@ async fn three_with_data(
     Ok((cluster, data))
 }
 
-/// A handle that tries again: on a busy machine, nodes that live are taken for lost as well.
+/// A handle that retries: on a busy machine, live nodes may be evicted too.
 fn server<G: GenServer>(node: &Node, key: &str) -> Server<G> {
     node.server(key).retry_for(PATIENCE)
 }
@@ -140,7 +140,7 @@ async fn add<G: GenServer<Call = Call>>(server: &Server<G>, number: u64) -> Resu
     server.call(|to| Call::Add(number, to)).await
 }
 
-/// Adds `number` to each of the many servers of that type, and checks that each then has `total`.
+/// Adds `number` to each of the many actors of that type, and checks that each then has `total`.
 async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: u64) -> Res {
     let one = async |key: u64| add(&server::<G>(node, &key.to_string()), number).await;
     let totals = try_join_all((0..SERVERS).map(one)).await?;
@@ -148,7 +148,8 @@ async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: 
     Ok(())
 }
 
-/// Waits until all changes so far are on disk. A sure answer brings that about, since each disk writes all that has changed.
+/// Waits until all changes so far are durable. One durable call achieves that, because each
+/// checkpoint writes all dirty records.
 async fn flush(node: &Node) -> Res {
     add(&server::<Counter>(node, "flush").sure(), 1).await?;
     Ok(())
@@ -172,7 +173,7 @@ pub(crate) fn files_in(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The files with records below a directory, oldest first.
+/// The log files below a directory, oldest first.
 fn records_in(dir: &Path) -> Vec<PathBuf> {
     let mut files = files_in(dir);
     files.retain(|file| file.extension().is_some_and(|it| it == "records"));
@@ -213,7 +214,8 @@ async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
 #[tokio::test]
 async fn a_timer_that_was_due_while_the_power_was_off_rings_once() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
-    // On a busy machine the timer may ring before the power is off. Then the next one gets more time.
+    // On a busy machine the timer may fire before the power is off. Then the next attempt gets more
+    // time.
     for seconds in [1, 4, 16, 64] {
         let (node, bell) = (cluster.node(0), format!("bell{seconds}"));
         let due = SystemTime::now() + Duration::from_secs(seconds);
@@ -225,7 +227,7 @@ async fn a_timer_that_was_due_while_the_power_was_off_rings_once() -> Res {
         until("the timer is due", async || SystemTime::now() > due).await;
         cluster.power_on().await?;
 
-        // Nobody calls the server that has the timer.
+        // Nobody calls the actor that has the timer.
         let bell = server::<Counter>(&cluster.node(1), &bell);
         until("the timer rings", async || add(&bell, 0).await != Ok(0)).await;
         if was_in_time {
@@ -276,7 +278,8 @@ async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_
     add_to_all::<Counter>(&cluster.node(1), 5, 5).await
 }
 
-/// A database that has taken a version which the power cut took back must still take the next one.
+/// An external database may have seen a version that the power loss rolled back. It must still
+/// accept the next one.
 #[tokio::test]
 async fn versions_grow_also_past_those_that_a_power_cut_took() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;

@@ -1,26 +1,29 @@
-//! The disks, model-checked: what was on them comes back, what was deleted does not, versions grow, and the nodes can always come to
-//! serve again.
+//! Durability, model-checked: what was durable comes back, what was deleted does not, versions
+//! grow, and the nodes can always serve again.
 //!
-//! There are three nodes, and one server, x, with one backup. x lives on the first two members of a view. It changes once, or is
-//! deleted. Each disk is behind for as long as the search likes.
+//! There are three nodes, and one actor, x, with one backup. x lives on the first two members of a
+//! view. It changes once, or is deleted. Each disk may lag arbitrarily.
 //!
 //! | shipped | abstract |
 //! | --- | --- |
-//! | `Disks` on each node, with its cuts, rounds, settling and sure answers | the memory, the store and the writer: `node.rs` |
-//! | `Note`, `Cut::written` | the agreement, the barrier, admission and blanks: one step each in `views.rs` |
-//! | `Roll`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, written again in `views.rs` |
+//! | `Disks` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
+//! | `Note`, `Cut::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
+//! | `Roll`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, reimplemented in `views.rs` |
 //! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
 //!
-//! A cut is written whole, or not at all. An operator forgets only nodes whose machines or folders are gone, and accepts a loss
-//! only if a store was harmed or a disk is full. In every other case the nodes must come to serve by themselves.
+//! A checkpoint is atomic. An operator forgets only nodes whose machines or stores are gone, and
+//! accepts a loss only if a store was harmed or a disk is full. In every other case the nodes must
+//! recover by themselves.
 //!
-//! Unless a loss is reported, x comes back as it was promised. After a loss, the latest version in any store of the members comes back,
-//! previous and outdated stores included. A node deletes a previous store only when the working disks have all copies.
+//! Unless a loss is reported, x comes back as it was promised. After a loss, the latest version in
+//! any store of the members comes back, including previous and outdated stores. A node deletes a
+//! previous store only when the working disks have all copies.
 //!
-//! The model has no second backup, no fourth node, no sites, no nodes without folders, no rewrites and no planned stops. It has no
-//! damaged stores, and three nodes cannot have an outage: see `model_outage.rs`. Two views of three nodes cannot both serve, so it says
-//! nothing about two clusters. One of two members cannot know whether the other has gone on with a newcomer; no search has enough mishaps
-//! for that scene.
+//! The model has no second backup, no fourth node, no sites, no nodes without stores, no compaction
+//! and no graceful shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
+//! `model_outage.rs`. Two views of three nodes cannot both serve, so it says nothing about two
+//! clusters. One of two members cannot know whether the other has continued with a newcomer; no
+//! search has enough faults for that scenario.
 
 mod node;
 mod print;
@@ -35,13 +38,13 @@ use crate::support::depth::at_depth;
 use search::{Order, search};
 use world::{Mishap, Step};
 
-/// How many states of a search `TEST_DEPTH=quick` looks at.
+/// How many states of a search `TEST_DEPTH=quick` explores.
 const FIRST: usize = 1_000;
 
-/// What one search is about. In each, all nodes may lose power.
+/// The parameters of one search. In each search, all nodes may lose power.
 #[derive(Clone, Copy)]
 struct Config {
-    /// How many mishaps there are at most, those of the opening included.
+    /// The maximum number of faults, including those of the opening.
     mishaps: u8,
     /// The search begins after these steps.
     opening: &'static [Step],
@@ -50,26 +53,26 @@ struct Config {
     changes: bool,
     /// The change deletes x.
     deletes: bool,
-    /// The client of the change wants a sure answer.
+    /// The change is a durable call.
     is_sure: bool,
     kills: bool,
-    /// A member that runs may be voted out.
+    /// A running member may be evicted.
     cuts_off: bool,
-    /// Folders may be lost, and one machine may go for good.
+    /// Stores may be lost, and one machine may be lost permanently.
     loses: bool,
     /// Disks may be full, and are given up.
     fills: bool,
-    /// Such disks hang instead: they do not even note that they have refused a cut.
+    /// Such disks hang instead: they do not even record that a checkpoint has failed.
     hangs: bool,
-    /// The folder of a may be replaced by an old copy.
+    /// The store of a may be replaced by an old copy.
     has_copies: bool,
-    /// A disk that is behind may write other servers before x.
+    /// A lagging disk may write other actors before x.
     has_others: bool,
-    /// The nodes may go on without one member if they have enough.
+    /// After a timeout, the nodes may continue without one member if they have enough stores.
     has_patience: bool,
     /// A later jump of the epoch goes further than an earlier one, as it does when the clock decides.
     has_clock: bool,
-    /// The nodes refuse to go on after a possible loss.
+    /// The nodes refuse to continue after a possible loss.
     refuses: bool,
     planted: Planted,
 }
@@ -140,7 +143,7 @@ const OLD_COPY: Config = Config {
     has_copies: true,
     ..LOSSES
 };
-/// The disk of a is full, and b stops. Both folders miss the view in which x changes.
+/// The disk of a is full, and b stops. Both stores miss the view in which x changes.
 const GONE_ON: Config = Config {
     mishaps: 3,
     opening: &[
@@ -156,7 +159,8 @@ const GONE_ON: Config = Config {
     has_patience: true,
     ..KILLS
 };
-/// The horizon has passed a copy of the store of a. An operator puts it back after a power loss, and the store of b may be lost.
+/// The GC epoch has passed a copy of the store of a. An operator puts the copy back after a power
+/// loss, and the store of b may be lost.
 const OUTDATED: Config = Config {
     mishaps: 4,
     opening: &[
@@ -178,7 +182,8 @@ const SURE: Config = Config {
     ..CHANGE
 };
 
-/// Looks at so many states at most, and finds no promise broken. Returns how many states there are, if these were all.
+/// Explores at most `states_max` states, and asserts that no promise is broken. Returns the number
+/// of states if the search was exhaustive.
 fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usize> {
     let outcome = search(config, order, states_max);
     if let Some(found) = outcome.failure {
@@ -189,7 +194,8 @@ fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usiz
     outcome.is_complete.then_some(outcome.states)
 }
 
-/// Explores every state from `TEST_DEPTH=merge` on: there are exactly so many, and none of them is wrong.
+/// Explores every state from `TEST_DEPTH=merge` on. Asserts their exact number, and that none
+/// breaks a promise.
 fn check(config: Config, states: usize) {
     let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
     if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
@@ -197,7 +203,8 @@ fn check(config: Config, states: usize) {
     }
 }
 
-/// Explores every state at `TEST_DEPTH=nightly`: there are at least so many, and none of them is wrong.
+/// Explores every state at `TEST_DEPTH=nightly`. Asserts their minimum number, and that none breaks
+/// a promise.
 fn check_at_night(config: Config, states_min: usize) {
     let states_max = at_depth(FIRST, 5 * FIRST, usize::MAX);
     if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {

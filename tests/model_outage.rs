@@ -11,14 +11,15 @@
 //! | shipped | abstract |
 //! | --- | --- |
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
-//! | `Outage`, `View` | `Copies`, `Losses::judge`, `outages.rs` and `Restore::next_view`, written again in `cluster.rs` |
+//! | `Outage`, `View` | `Copies`, `Losses::judge`, `outages.rs` and `Restore::next_view`, reimplemented in `cluster.rs` |
 //! | `Roll`, with the view that it restores | the agreement and the barrier, which take one step each |
-//! | `Disks` on each node, with its notes, rounds and settling | the store and its previous stores: `node.rs` |
+//! | `Disks` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
 //! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs` run the shipped membership and engine.
 //!
-//! Each change is durable when it is acknowledged, so the last second loses nothing. The copies that a barrier or a passivation makes
-//! reach the stores only when the search likes. All members write their stores in the same step.
+//! Each change is durable when it is acknowledged, so the last second loses nothing. The copies
+//! that a barrier or a passivation makes reach the stores after an arbitrary delay. All members
+//! write their stores in the same step.
 //!
 //! The model has no second backup, no sites, no leaves, and no full, damaged or lost stores. No barrier is complete on some members
 //! only. An operator's `forget` and the option that gives stores up do to the keys what `Accept` does, so they have no steps.
@@ -35,13 +36,14 @@ use cluster::Step;
 use node::named;
 use search::Graph;
 
-/// How many states of the cluster `TEST_DEPTH=quick` looks at.
+/// How many states of the cluster `TEST_DEPTH=quick` explores.
 const FIRST: usize = 30;
 
-/// How many states of the cluster `TEST_DEPTH=merge` looks at in a search that is too large.
+/// How many states of the cluster `TEST_DEPTH=merge` explores in a search that is too large to
+/// finish.
 const NEAREST: usize = 5_000;
 
-/// What one search is about. Nodes are named by letters.
+/// The parameters of one search. Nodes are named by letters.
 #[derive(Clone, Copy)]
 struct Config {
     founders: &'static str,
@@ -54,10 +56,10 @@ struct Config {
     opening: &'static [Step],
     /// How often all nodes may lose power.
     power_cuts: u32,
-    /// How many views may come only so that tombstones can go.
+    /// How many views may be installed only so that tombstones can be dropped.
     renewals: u32,
     has_operator: bool,
-    /// How the rankings of the keys begin. Nodes that play the same role appear in only one order.
+    /// The prefixes of the keys' rankings. Symmetric nodes appear in only one order.
     rankings: &'static [&'static str],
     /// How often each actor may be changed or deleted.
     calls: u8,
@@ -109,7 +111,8 @@ const NEWCOMER_IS_BACK: &[Step] = &[
     Step::Merge(named("e")),
 ];
 
-/// Looks at about so many states of the cluster, and finds no promise broken. Returns how many states there are, if these were all.
+/// Explores about `states_max` states of the cluster, and asserts that no promise is broken.
+/// Returns the numbers of states if the search was exhaustive.
 fn assert_holds(config: &Config, states_max: usize) -> Option<(usize, usize)> {
     let graph = Graph::explore(config, states_max);
     let states = graph
@@ -118,14 +121,15 @@ fn assert_holds(config: &Config, states_max: usize) -> Option<(usize, usize)> {
     graph.is_complete.then_some(states)
 }
 
-/// Explores every state from `TEST_DEPTH=merge` on: the cluster and the actors have exactly so many, and none of them is wrong.
+/// Explores every state from `TEST_DEPTH=merge` on. Asserts the exact numbers of cluster and actor
+/// states, and that none breaks a promise.
 fn check(config: Config, states: (usize, usize)) {
     if let Some(found) = assert_holds(&config, at_depth(FIRST, usize::MAX, usize::MAX)) {
         assert_eq!(found, states);
     }
 }
 
-/// Looks at the states that are nearest to the opening.
+/// Explores the states that are nearest to the opening.
 fn check_scene(config: Config) {
     assert_holds(&config, at_depth(FIRST, NEAREST, 10 * NEAREST));
 }

@@ -1,7 +1,9 @@
-//! A stop of all, model-checked: no node stops while a cast is open that belongs to a chain of [`CHAIN_MAX`] casts at most.
+//! The drain of a full shutdown, model-checked: no node stops while a cast is outstanding that
+//! belongs to a chain of at most [`CHAIN_MAX`] casts.
 //!
-//! The [`Waves`] are the real ones. The chain begins with a timer, which may ring on any node that has not muted its timers yet. That is later than
-//! any call of a client. Each handler runs on any node, and pings arrive however late.
+//! The [`Waves`] are the shipped code. The chain begins with a timer, which may fire on any node
+//! that has not muted its timers yet. That is later than any call of a client. Each handler runs on
+//! any node, and pings are delayed arbitrarily.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{CHAIN_MAX, Step, Waves};
@@ -24,7 +26,7 @@ struct Config {
 struct Node {
     waves: Waves,
     step: Option<Step>,
-    /// The wave that it has heard of each node.
+    /// The drain phase that it has last heard from each node.
     heard: Vec<u8>,
     rings: bool,
 }
@@ -32,7 +34,7 @@ struct Node {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Chain {
     NotBegun,
-    /// A call is open at that node, and so many casts will follow it.
+    /// A call is outstanding at that node, and this many casts will follow it.
     Open {
         at: usize,
         left: u8,
@@ -43,10 +45,10 @@ enum Chain {
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Action {
     Ring(usize),
-    /// The handler of the open call runs on that node.
+    /// The handler of the outstanding call runs on that node.
     Handle(usize),
     Quiet(usize),
-    /// The first node hears the wave of the second one.
+    /// The first node hears the drain phase of the second one.
     Hear(usize, usize),
 }
 

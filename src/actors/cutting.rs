@@ -1,4 +1,5 @@
-//! The share that one part has in a cut for the disk. The part copies a few records at a time, between its rounds.
+//! One shard's portion of a checkpoint. The shard copies a few records at a time, between the
+//! iterations of its driver loop.
 
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -8,9 +9,10 @@ use crate::protocol::disks::Cut;
 use crate::protocol::engine::{CutEnd, Records, Walk};
 use crate::protocol::part::Part;
 
-/// A batch that goes back and forth between a part and the thread of the disk, until the cut has ended.
+/// A batch that goes back and forth between a shard and the writer thread, until the shard has
+/// finished the checkpoint.
 pub(crate) struct Job {
-    /// The number of the part.
+    /// The index of the shard.
     pub(super) part: usize,
     pub(super) batch: Batch,
     pub(super) outcome: Outcome,
@@ -20,12 +22,12 @@ pub(crate) struct Job {
     back: Sender<Box<Job>>,
 }
 
-/// How far a part is with a cut.
+/// A shard's progress in a checkpoint.
 #[derive(Clone, Copy)]
 pub(super) enum Outcome {
     Unfinished,
     Ended(CutEnd),
-    /// The part has lost the memory that the cut was for.
+    /// The shard has lost the memory that the checkpoint was for.
     Void,
 }
 
@@ -48,7 +50,8 @@ impl Job {
         }
     }
 
-    /// Copies the next records. Returns None when the job is back at the thread: its batch is full, or the cut has ended.
+    /// Copies the next records. Returns None once the job is back at the writer thread, because its
+    /// batch is full or the checkpoint has ended.
     pub(super) fn go_on(mut self: Box<Self>, part: &mut Part) -> Option<Box<Self>> {
         if !std::mem::replace(&mut self.has_begun, true) {
             part.begin_cut(&self.cut, self.walk);
@@ -60,7 +63,7 @@ impl Job {
         } else if !self.batch.is_full() {
             return Some(self);
         }
-        // This fails only if the thread has panicked.
+        // This fails only if the writer thread has panicked.
         let _ = self.back.clone().send(self);
         None
     }

@@ -1,4 +1,5 @@
-//! Carries out what the rules of the disks want, for the actor that drives them: the membership, or that of a node that serves alone.
+//! The storage driver: executes the effects of the durability rules, and batches the calls that
+//! wait for fsync. It runs inside the membership's ractor actor, or inside that of a solo node.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -19,19 +20,20 @@ use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
 use super::shared::Shared;
 use super::writer::{Order, Writer};
 
-/// What waits for the disks. Each port belongs to a client whose call was admitted, and is dropped when the client has given up.
+/// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
+/// whose call was admitted, and is dropped when that client has given up.
 #[derive(Default)]
 pub(super) struct Desk {
-    /// The records of this node's disk, while its view waits for folders.
+    /// The records read from this node's disk, while its view waits for stores.
     loaded: Option<Box<Loaded>>,
-    /// The clients whose answers the rules are bringing to the disks. None if they bring none.
+    /// The clients of the batch that is being made durable. None if no batch is in progress.
     asked: Option<Vec<oneshot::Sender<bool>>>,
-    /// The clients that have come since, each with the epoch of its call.
+    /// The clients that have arrived since, each with the epoch of its call.
     waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
 }
 
 impl Desk {
-    /// Takes a message, and returns the input that it makes at once.
+    /// Handles a message. Returns the input for the durability rules, if one results at once.
     pub(super) fn take(&mut self, shared: &Shared, item: ToDisks) -> Option<Input> {
         match item {
             ToDisks::Input(input) => Some(input),
@@ -53,9 +55,12 @@ impl Desk {
         }
     }
 
-    /// The input for all clients that wait, unless the rules are busy with earlier ones.
+    /// Returns one input for all waiting clients (group commit), unless an earlier batch is in
+    /// progress.
     pub(super) fn next_sure(&mut self) -> Option<Input> {
-        // After a new view the rules wait for its barrier, which a degraded cluster does not complete. Later calls need not wait for it.
+        // After a view change the rules wait for the barrier, which a degraded cluster does not
+        // complete. Later calls need not wait for that barrier, so drop a batch that all its
+        // clients have abandoned.
         let are_gone =
             |ports: &mut Vec<oneshot::Sender<bool>>| ports.iter().all(|it| it.is_closed());
         if self.asked.take_if(are_gone).is_some() {
@@ -76,7 +81,7 @@ impl Desk {
         Some(Input::Sure { since })
     }
 
-    /// Carries out an effect. `view` is the latest one of the node.
+    /// Executes an effect. `view` is the node's latest view.
     pub(super) fn carry_out(&mut self, shared: &Shared, view: &View, effect: Effect) {
         let order = match effect {
             Effect::Read => Order::Read,
@@ -99,7 +104,8 @@ impl Desk {
                 loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
                 let stocks = loaded.map_or_else(empty, |it| it.stocks);
                 for ((part, stock), previous) in shared.parts.iter().zip(stocks).zip(previous) {
-                    // The merge comes last. After it, the removal of a key that stays off the disk would write its name there.
+                    // Merge last. Removing an off-disk key after the merge would write its name to
+                    // the disk.
                     let mut stock = Box::new(stock.for_part(&off_disk, has_memory));
                     stock.merge(previous.for_part(&off_disk, has_memory));
                     part.inbox.push(ToPart::Restore(stock));
@@ -131,13 +137,14 @@ impl Desk {
         }
     }
 
-    /// Drops the records that were read, since the life that waited with them is over.
+    /// Drops the recovered records, because the incarnation that read them has ended.
     pub(super) fn end_life(&mut self) {
         drop(take(&mut self.loaded));
     }
 }
 
-/// Shows how far the disks are in that epoch, and logs when one is given up, or counts again.
+/// Publishes the status of all disks in `epoch`. Logs when a disk is given up, and when it has
+/// caught up again.
 pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
     if standings.is_empty() && shared.standings.borrow().1.is_empty() {
         return;
@@ -161,7 +168,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
     }
 }
 
-/// Logs that the cluster goes on from its disks, and whether changes may be missing.
+/// Logs that the cluster has recovered from its disks, and whether changes may be missing.
 fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
     let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
     let mut text = format!("back from disks in epoch {}", restored.epoch);
@@ -195,7 +202,7 @@ fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, 
     }
 }
 
-/// Logs how many servers this node has read of each type that no member hosts.
+/// Logs, for each actor type that no member hosts, how many actors of it this node has read.
 fn tell_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
     let types = loaded.contents.found.note.types.iter();
     let names: BTreeMap<Kind, &str> = types.map(|name| (Kind::of(name), &**name)).collect();

@@ -1,5 +1,6 @@
-//! Drives the rules of the disks in a node that serves alone. Such a node has no membership, so this actor takes its inbox, and makes
-//! its views: one that waits until the folder is read, and one that stays.
+//! Drives the durability rules on a solo node. Such a node has no membership, so this ractor actor
+//! takes over the membership's inbox and creates the views: one that waits until the store is read,
+//! and a final one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,21 +20,21 @@ use super::inbox::Wake;
 use super::messages::{ToMembers, ToPart};
 use super::shared::Shared;
 
-/// The actor.
+/// The ractor actor that stands in for the membership on a solo node.
 pub(crate) struct SoloActor {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// The actor's state.
+/// The state of [`SoloActor`].
 pub(crate) struct State {
     disks: Disks,
     desk: Desk,
     view: View,
-    /// How many parts have completed the barrier of the view.
+    /// How many shards have completed the barrier of the view.
     complete: usize,
 }
 
-/// Lets a node that has no other members answer in that view, for ever.
+/// Gives a solo node an unlimited lease in `view`, so that it serves calls.
 pub(crate) fn serve(shared: &Shared, view: &View) {
     shared.lease.set(view, Millis(u64::MAX));
     shared.refuses.store(false, Ordering::Release);
@@ -52,7 +53,7 @@ impl Drop for SoloActor {
 impl Actor for SoloActor {
     type Msg = Wake;
     type State = State;
-    /// The view in which the parts have begun, and the folder.
+    /// The initial view of the shards, and the node's store.
     type Arguments = (View, Folder);
 
     async fn pre_start(
@@ -100,7 +101,7 @@ impl Actor for SoloActor {
                     complete: true,
                     ..
                 } if epoch == s.view.epoch => s.complete += 1,
-                // Whoever waits for the answer to a command hears that there is none.
+                // Dropping a command tells its sender that no reply will come.
                 _ => {}
             }
         }

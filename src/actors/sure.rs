@@ -1,4 +1,5 @@
-//! The client's side of an answer that waits for the disks: `protocol/disks/sure.rs` has the rule.
+//! The client's side of a durable call, whose reply waits for fsync on all members. The rule is in
+//! `protocol/disks/sure.rs`.
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
     if !without.is_empty() {
         Err(DiskError::NoDisk(without))
     } else if shared.writer().is_none() {
-        // There are no standings if no member has a disk, or this node is no member yet.
+        // No disk status is published if no member has a disk, or if this node is not a member yet.
         let mut members = shared.info.borrow().members.clone();
         members.extend(members.is_empty().then(|| shared.name.clone()));
         Err(DiskError::NoDisk(members))
@@ -37,10 +38,10 @@ pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
     }
 }
 
-/// Checks that all disks can take an answer, before its call is made. Returns the epoch of that moment.
+/// Checks, before a durable call is made, that all disks accept writes. Returns the current epoch.
 ///
 /// # Errors
-/// The call must not be made.
+/// A disk is missing or given up, or the node is not serving. The call must not be made.
 pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
     check_disks(shared).map_err(|why| match why {
         DiskError::GivenUp(nodes) => {
@@ -59,7 +60,7 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
     }
 }
 
-/// Waits until the answer to a call that was made in the epoch `since` is on all disks.
+/// Waits until the result of a call that was made in the epoch `since` is durable on all disks.
 pub(crate) fn wait(
     shared: &Shared,
     since: Epoch,

@@ -1,11 +1,13 @@
-//! The thread that reads and writes the disk of a node, so that no actor waits for it.
+//! The writer thread, which does all reads, writes and fsyncs of a node's store, so that no actor
+//! blocks on disk I/O.
 //!
 //! ```text
-//!   membership ── order ──▶ writer ── a job with an empty batch ──▶ each part
-//!        ▲                   │  ◀──── the job, with a full batch ───┘
-//!        └── written ────────┘── batches, the note, a sync ──▶ store
+//!   membership ── command ──▶ writer ── a job with an empty batch ──▶ each shard
+//!        ▲                     │  ◀──── the job, with a full batch ───┘
+//!        └── written ──────────┘── batches, the manifest, fsync ──▶ store
 //! ```
-//! At most one cut is ordered at a time, so few orders wait, and each part has one batch.
+//! At most one checkpoint is requested at a time, so the command queue stays short and each shard
+//! has one batch.
 
 mod load;
 #[cfg(test)]
@@ -36,57 +38,61 @@ use super::journal::TARGET;
 use super::messages::{ToDisks, ToMembers, ToPart};
 use super::part::PartHandle;
 
-/// What the thread is to do.
+/// A command for the writer thread.
 pub(crate) enum Order {
     Read,
-    /// Replaces the store by one that has only this note: see [`Store::replace`]. This is tried before each cut, until it succeeds.
+    /// Replaces the store by one that contains only this manifest: see [`Store::replace`]. This is
+    /// retried before each checkpoint until it succeeds.
     Clear {
         note: Box<Note>,
         sets_aside: bool,
     },
     Cut(Box<Cut>),
-    /// The note for the last cut. A slow disk may not have got a cut in the last view.
+    /// The manifest for the final checkpoint. A slow disk may have received no checkpoint in the
+    /// last view.
     LastNote(Box<Note>),
-    /// Ends the thread. The answer says whether the disk has taken the last cut, if there was one to write.
+    /// Ends the thread. The reply says whether the final checkpoint was written, if there was one
+    /// to write.
     End(Last, oneshot::Sender<bool>),
 }
 
-/// What the thread does last.
+/// What the writer thread does before it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Last {
-    /// It writes all that has changed, and closes the store.
+    /// Write all dirty records, and close the store.
     Close,
-    /// It does the same, and sets the records aside: the node has left its cluster. The disks of the others may not have them yet.
+    /// Do the same, and set the records aside, because the node has left its cluster. The other
+    /// members' disks may not have these records yet.
     SetAside,
-    /// It writes nothing more.
+    /// Write nothing more.
     Nothing,
 }
 
-/// The way to the thread.
+/// The handle of the writer thread.
 #[derive(Debug)]
 pub(crate) struct Writer {
     orders: Sender<Order>,
     gauges: Arc<Gauges>,
     refusal: Arc<Refusal>,
-    /// The `NAME.disk` of the store.
+    /// The store directory, `NAME.disk`.
     disk: PathBuf,
     bytes_max: u64,
 }
 
-/// What the thread shows to others.
+/// The state that the writer thread shares with other threads.
 #[derive(Debug, Default)]
 struct Gauges {
     bytes: AtomicU64,
-    /// Why the last cut was not written.
+    /// Why the last checkpoint failed.
     trouble: Mutex<Option<String>>,
     /// See [`Note::types`].
     types: Mutex<Vec<SmolStr>>,
-    /// Whether a test has cut the power.
+    /// Whether a test has simulated a power loss.
     is_off: AtomicBool,
 }
 
 impl Writer {
-    /// Starts the thread of a store whose last note is `note`.
+    /// Starts the writer thread for a store and its latest manifest.
     pub(crate) fn start(
         node: NodeName,
         (store, note): (Store, Note),
@@ -128,7 +134,7 @@ impl Writer {
         })
     }
 
-    /// Passes an order on. It is dropped if the thread has ended.
+    /// Sends a command to the thread. The command is dropped if the thread has ended.
     pub(crate) fn order(&self, order: Order) {
         if matches!(order, Order::Cut(_)) {
             self.refusal.expect_checkpoint();
@@ -136,45 +142,47 @@ impl Writer {
         let _ = self.orders.send(order);
     }
 
-    /// Marks the store as one that lacks changes, since its cut is late. The next complete cut takes that back. This never blocks.
+    /// Marks the store as lacking changes, because its checkpoint has stalled. The next complete
+    /// checkpoint removes the marker. This never blocks.
     pub(crate) fn mark_stalled(&self) {
         if !self.gauges.is_off.load(Relaxed) {
             self.refusal.mark_stalled();
         }
     }
 
-    /// The stores with records that an empty cluster would leave unused. This reads some directories, and at most 1 MiB of each store.
+    /// The stores with records that an empty cluster would leave unused. This reads some
+    /// directories, and at most 1 MiB of each store.
     pub(crate) fn unused_stores(&self) -> Vec<PathBuf> {
         unused_stores(&self.disk)
     }
 
-    /// How many bytes the records take.
+    /// The size of the store in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.gauges.bytes.load(Relaxed)
     }
 
-    /// How many bytes the records may take.
+    /// The size limit of the store in bytes.
     pub(crate) fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Why the disk takes nothing, if it has said so.
+    /// The error of the last checkpoint, if it failed.
     pub(crate) fn trouble(&self) -> Option<String> {
         lock(&self.gauges.trouble).clone()
     }
 
-    /// The names of all server types that the folder has heard of.
+    /// The names of all actor types in the store's manifest.
     pub(crate) fn types(&self) -> Vec<SmolStr> {
         lock(&self.gauges.types).clone()
     }
 
-    /// For tests: nothing reaches the disk from now on.
+    /// For tests: simulates a power loss. Nothing reaches the disk from now on.
     pub(crate) fn cut_power(&self) {
         self.gauges.is_off.store(true, Relaxed);
     }
 }
 
-/// Logs a damaged file of a store that is used all the same.
+/// Logs a damaged file of a store that is used despite the damage.
 pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
     warn!(target: TARGET, %node, "{damage}: this node reads all records that are intact, and other nodes may have the rest; check this disk");
 }
@@ -182,23 +190,25 @@ pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
 struct Thread {
     node: NodeName,
     store: Store,
-    /// The last note in the store.
+    /// The latest manifest in the store.
     note: Note,
     parts: Vec<Arc<PartHandle>>,
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_cut: Option<Box<Cut>>,
-    /// The note of an [`Order::Clear`] that has not succeeded yet, and whether the records are to be set aside.
+    /// The manifest of an [`Order::Clear`] that has not succeeded yet, and whether to set the
+    /// records aside.
     to_clear: Option<(Box<Note>, bool)>,
-    /// Batches that the disk has not taken. If later ones overtook them, old versions would win.
+    /// Batches that could not be written yet. They must stay in order, or old versions would
+    /// overwrite newer ones.
     unwritten: VecDeque<Batch>,
     spare: Vec<Batch>,
-    /// Whether records were written since the last note.
+    /// Whether records were written since the last manifest.
     has_records: bool,
     rewrite: Option<Rewrite>,
-    /// Whether the next cut must write everything.
+    /// Whether the next checkpoint must write all records.
     lacks_records: bool,
-    /// The damage that the log has named.
+    /// The damage that was already logged.
     logged: Vec<Damage>,
 }
 
@@ -208,7 +218,8 @@ impl Thread {
             let answer = match order {
                 Order::End(last, port) => {
                     let is_done = self.end(last);
-                    // The next node may take the folder as soon as it hears this.
+                    // Unlock the store first: the next node may open it as soon as the reply
+                    // arrives.
                     drop(self);
                     let _ = port.send(is_done);
                     return;
@@ -239,7 +250,8 @@ impl Thread {
         }
     }
 
-    /// Writes a cut. None if the parts are in another life, have ended, or need a cut that has everything.
+    /// Writes a checkpoint. None if the shards are in another incarnation, have ended, or need a
+    /// full checkpoint.
     fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
         let written = self.try_cut(cut);
         if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
@@ -262,7 +274,7 @@ impl Thread {
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.rewrite = Some(Rewrite::begin(cut.number, is_urgent));
             self.note.off_disk.clone_from(&cut.note.off_disk);
-            // The note must be written again, since it goes with the old files.
+            // The manifest must be written again, because it is deleted with the old files.
             self.has_records = true;
         }
         let Some(ends) = self.copy(cut)? else {
@@ -280,13 +292,14 @@ impl Thread {
             self.rewrite = None;
         }
         if written.note.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
-            // The cut is durable in any case, and the next one tries this again.
+            // The checkpoint is durable in any case, and the next one retries the deletion.
             let _ = self.store.delete_previous();
         }
         Ok(Some(written))
     }
 
-    /// Has the parts copy their changes, and writes the batches. Returns how the parts have ended the cut, if all have.
+    /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
+    /// ended the checkpoint, if all have.
     fn copy(&mut self, cut: &Cut) -> Result<Option<Vec<CutEnd>>, Error> {
         let (back, jobs) = channel();
         let (cut, walk) = (Arc::new(cut.clone()), self.rewrite.map(|it| it.walk()));
@@ -297,7 +310,7 @@ impl Thread {
         }
         drop(back);
         let (mut ends, mut result) = (Vec::new(), Ok(()));
-        // This ends when no job is left, also if a part drops its job.
+        // The loop ends when no job is left, even if a shard drops its job.
         for mut job in jobs {
             self.unwritten.push_back(std::mem::take(&mut job.batch));
             result = result.and_then(|()| self.write_unwritten());
@@ -335,7 +348,7 @@ impl Thread {
         Ok(())
     }
 
-    /// Makes this the last note in the store.
+    /// Records `note` as the latest manifest in the store.
     fn on_durable(&mut self, note: &Note) {
         if note.types != self.note.types {
             lock(&self.gauges.types).clone_from(&note.types);
@@ -344,7 +357,7 @@ impl Thread {
         self.has_records = false;
     }
 
-    /// Carries out an [`Order::Clear`], if one is left.
+    /// Executes a pending [`Order::Clear`], if there is one.
     fn clear(&mut self) -> Result<(), Error> {
         let Some((note, sets_aside)) = self.to_clear.clone() else {
             return Ok(());
@@ -362,7 +375,7 @@ impl Thread {
         Ok(())
     }
 
-    /// Logs when the disk begins and ceases to fail.
+    /// Updates the gauges, and logs when writes start or stop failing.
     fn tell<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
         let trouble = result.as_ref().err().map(Error::to_string);
@@ -381,11 +394,12 @@ impl Thread {
         result.ok()
     }
 
-    /// What an operator can do about a disk that takes nothing.
+    /// Advice for an operator whose disk accepts no writes.
     fn remedy(&self, error: &Error) -> String {
         let old = old_stores(self.store.place().dir());
         match error {
-            // A rewrite needs room before it makes any. A node that joins anew begins with an empty store.
+            // Compaction needs space before it frees any. A node that rejoins starts with an empty
+            // store.
             Error::AtLimit(_) => "restart this node, with a higher limit if its servers take more than half of this one".into(),
             Error::Replaced(_) => "move that folder away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
             _ if error.is_full() && !old.is_empty() => format!(
@@ -412,13 +426,14 @@ impl Thread {
         ended.is_ok()
     }
 
-    /// Writes one more cut, with the note of the last one. A node that was no member has nothing to write.
+    /// Writes a final checkpoint, with the manifest of the previous one. A node that never was a
+    /// member has nothing to write.
     fn close(&mut self) -> Result<(), Error> {
         let Some(mut cut) = self.last_cut.take() else {
             return Ok(());
         };
         cut.note.changes = cut.note.changes.max(self.note.changes);
-        // The first try may find that the second one must write everything.
+        // The first attempt may find that a full checkpoint is needed.
         for _ in 0..2 {
             cut.number += 1;
             if self.cut(&cut)?.is_some() {
@@ -440,7 +455,8 @@ impl Thread {
         Ok(())
     }
 
-    /// For tests of the program: the file `fault` in the folder makes the disk `full`, or `slow`.
+    /// Fault injection for tests of the binary: the file `fault` in the store directory makes the
+    /// disk `full` or `slow`.
     fn play_faults(&self) -> Result<(), Error> {
         if !cfg!(debug_assertions) {
             return Ok(());

@@ -1,15 +1,17 @@
-//! Entries on their way to the disk, in the form that the files have. Numbers have their lowest byte first.
+//! A write batch: entries serialized in the on-disk format. Numbers are little-endian.
 //!
 //! ```text
-//!   record:   1 │ type: 4 │ length of the name: 1 │ name │ generation: 8 │ version: 8 │ length: 4 │ snapshot
-//!   removal:  2 │ type: 4 │ length of the name: 1 │ name
-//!   note:     3 │ length: 4 │ note
+//!   record:   1 │ type: 4 │ name len: 1 │ name │ generation: 8 │ version: 8 │ len: 4 │ snapshot
+//!   removal:  2 │ type: 4 │ name len: 1 │ name
+//!   manifest: 3 │ len: 4 │ manifest
 //!   check:    2 │ checksum of the entry before it: 4 │ 0
 //! ```
-//! A check follows each entry, so that a reader can save the intact entries of a damaged frame. It has the form of a removal whose name
-//! is empty. That is no key, so releases that write no checks pass over it.
+//! A check follows each entry, so that a reader can salvage the intact entries of a damaged frame.
+//! A check is encoded as a removal with an empty name. That is not a valid key, so releases that
+//! write no checks skip it.
 //!
-//! Snapshots and notes have the form of `protocol/growing.rs`, so that later releases can add fields to them.
+//! Snapshots and manifests use the extensible codec (`protocol/growing.rs`), so that later releases
+//! can add fields to them.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -19,20 +21,22 @@ use crate::protocol::engine::Records;
 use crate::protocol::growing;
 use crate::protocol::types::{Epoch, Kind};
 
-/// A batch with so many bytes is full: it is in memory as a whole, and a part stands still while it fills one.
+/// The batch size limit in bytes. A batch is held in memory as a whole, and a shard does nothing
+/// else while it fills one.
 const FULL: usize = 512 * 1024;
 
 const RECORD: u8 = 1;
 const REMOVAL: u8 = 2;
 const NOTE: u8 = 3;
 
-/// A check, before [`Batch::seal`] has filled it in.
+/// The placeholder for a check, until [`Batch::seal`] fills it in.
 const CHECK: [u8; 6] = [REMOVAL, 0, 0, 0, 0, 0];
 
-/// In damaged bytes, the search hashes at most so many times their length in vain. A state may be made to look like many entries.
+/// Bounds the salvage of damaged bytes: failed checks hash at most this multiple of their length. A
+/// state could be crafted to look like many entries.
 const SEARCH_FACTOR: usize = 16;
 
-/// What a batch has. A record or a removal replaces all earlier ones of its name.
+/// One entry of a batch. A record or a removal supersedes all earlier entries of its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Entry<'a> {
     Record {
@@ -56,7 +60,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// A batch that has only this note.
+    /// A batch that contains only this manifest.
     pub(crate) fn of_note(note: &Note) -> Self {
         let mut written = Vec::new();
         growing::write(note, &mut written).expect("a note has only what that form has");
@@ -70,12 +74,13 @@ impl Batch {
         self.bytes.is_empty()
     }
 
-    /// Whether [`of_note`](Self::of_note) has made it.
+    /// Whether this batch was made by [`of_note`](Self::of_note).
     pub(super) fn is_note(&self) -> bool {
         self.bytes.first() == Some(&NOTE)
     }
 
-    /// Removes all entries, and keeps the memory for later ones, unless a large record has made it large.
+    /// Removes all entries. Keeps the buffer for reuse, but shrinks it if a large record has grown
+    /// it.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(2 * FULL);
@@ -85,7 +90,8 @@ impl Batch {
         self.bytes.len() as u64
     }
 
-    /// Fills in the checks, for a batch that begins at `at` in the file of that number. Returns the bytes to write there.
+    /// Fills in the checksums, for a batch at offset `at` of file `number`. Returns the bytes to
+    /// write there.
     pub(super) fn seal(&mut self, number: u64, at: u64) -> &[u8] {
         let mut start = 0;
         while start < self.bytes.len() {
@@ -136,7 +142,8 @@ impl Records for Batch {
     }
 }
 
-/// Passes the entries of a whole frame to `take`. None if the bytes are no entries, or `take` refuses one.
+/// Passes the entries of an intact frame to `take`. None if the bytes cannot be parsed, or `take`
+/// rejects an entry.
 pub(super) fn read(mut bytes: &[u8], mut take: impl FnMut(&Entry<'_>) -> Option<()>) -> Option<()> {
     while !bytes.is_empty() {
         match next(&mut bytes)? {
@@ -147,7 +154,8 @@ pub(super) fn read(mut bytes: &[u8], mut take: impl FnMut(&Entry<'_>) -> Option<
     Some(())
 }
 
-/// Passes the intact entries to `take` that are among damaged `bytes`, which begin at `at` in the file of that number.
+/// Finds the intact entries in damaged `bytes`, which start at offset `at` of file `number`, and
+/// passes them to `take`.
 pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&Entry<'_>)) {
     let (mut start, mut budget) = (0, SEARCH_FACTOR * bytes.len());
     while start < bytes.len() {
@@ -169,14 +177,15 @@ pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&
     }
 }
 
-/// The check of an entry that begins at `at`. It depends on the place, so that an entry inside a state does not pass for a real one.
+/// The check of the entry at offset `at`. It depends on the position, so that an entry embedded in
+/// a state is not mistaken for a real one.
 #[inline]
 fn check(entry: &[u8], number: u64, at: u64) -> [u8; CHECK.len()] {
     let [a, b, c, d, ..] = xxh3_64_with_seed(entry, seed(number, at)).to_le_bytes();
     [REMOVAL, a, b, c, d, 0]
 }
 
-/// Takes the first entry off `bytes`. None if they do not begin with one.
+/// Parses the first entry and advances `bytes`. None if they do not start with an entry.
 #[inline]
 fn next<'a>(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
     let [tag] = array(bytes)?;

@@ -1,4 +1,5 @@
-//! Creates, moves and deletes files and directories, so that a power cut leaves no half of it. Only this user can read them.
+//! Crash-safe file system operations: creates, renames and deletes files and directories, with the
+//! fsyncs that a power loss requires. Only this user can read them.
 
 use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Write};
@@ -8,7 +9,7 @@ use std::time::SystemTime;
 
 use super::error::{Error, at};
 
-/// Writes a small file in `dir` durably. A crash leaves the old text or the new one.
+/// Writes a small file in `dir` atomically and durably. A crash leaves the old text or the new one.
 pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
     let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
     let write = || {
@@ -29,7 +30,7 @@ pub(super) fn delete(path: &Path) -> Result<(), Error> {
     }
 }
 
-/// Whether a path leads to the file that is open.
+/// Whether `found` describes the same inode as the open file.
 pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
     let id = |it: &Metadata| (it.dev(), it.ino());
     open.metadata().is_ok_and(|open| id(&open) == id(found))
@@ -42,10 +43,11 @@ pub(super) fn private_file() -> OpenOptions {
     options
 }
 
-/// Brings the names in a directory to the disk.
+/// Fsyncs a directory, which makes the names in it durable.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     match File::open(dir)?.sync_all() {
-        // Some file systems have no fsync for directories, and say EINVAL. PostgreSQL ignores that, too.
+        // Some file systems cannot fsync a directory, and return EINVAL. PostgreSQL ignores that,
+        // too.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         synced => synced,
     }
@@ -55,7 +57,8 @@ pub(super) fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).ok()?.modified().ok()
 }
 
-/// Creates a directory, unless it is there. Without the sync, a power cut could take it with all that is in it.
+/// Creates a directory, unless it exists. Without the fsync of its parent, a power loss could drop
+/// it with all its contents.
 pub(super) fn create(dir: &Path) -> Result<(), Error> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -71,7 +74,7 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
     moved.map_err(at("move", from))
 }
 
-/// Deletes a directory with all that is in it, if it is there.
+/// Deletes a directory recursively, if it exists.
 pub(super) fn remove(dir: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

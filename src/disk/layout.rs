@@ -1,10 +1,10 @@
-//! Names the files and the stores in the `NAME.disk` of a node.
+//! The layout of a node's store directory, `NAME.disk`.
 //!
 //! ```text
-//!   NAME.disk/folder       "statekeeper folder, format 1", the folder's id, and the node that had it last
-//!   NAME.disk/records/     the store
+//!   NAME.disk/folder       the label: "statekeeper folder, format 1", the store id, the last node
+//!   NAME.disk/records/     the current store
 //!   NAME.disk/previous-1/  the store before it, until all copies are durable again
-//!   NAME.disk/aside-1/     records that the cluster has gone on without
+//!   NAME.disk/aside-1/     records that the cluster has continued without
 //! ```
 
 use std::fs::{self, File, TryLockError};
@@ -18,7 +18,7 @@ use crate::protocol::types::FolderId;
 
 const TITLE: &str = "statekeeper folder, format ";
 
-/// The names in a folder: the directory of the store, the [`Label`], and the file that a node locks.
+/// The names in a store directory: the current store, the [`Label`], and the lock file.
 pub(super) const RECORDS: &str = "records";
 pub(super) const LABEL: &str = "folder";
 pub(super) const LOCK: &str = "lock";
@@ -29,22 +29,23 @@ const HAS_NEWEST: &str = "records/newest names the newest file";
 /// A store has this name while it is deleted.
 pub(super) const TRASH: &str = "trash";
 
-/// The names of old stores begin so, and end with a number.
+/// The prefixes of old stores. A number follows.
 pub(super) const PREVIOUS: &str = "previous-";
 pub(super) const ASIDE: &str = "aside-";
 
-/// The file that names a folder.
+/// The file that identifies a store directory.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Label {
     pub(super) id: FolderId,
-    /// The node that had the folder last.
+    /// The node that used the directory last.
     pub(super) node: String,
-    /// Whether a release has written it that keeps the file `newest` up to date.
+    /// Whether the label was written by a release that maintains the file `newest`.
     pub(super) has_newest: bool,
 }
 
 impl Label {
-    /// None if there is no such file, or it is damaged. The folder then gets a new id, and counts as another one.
+    /// None if the label is missing or damaged. The store then gets a new id, and counts as a
+    /// different one.
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(LABEL);
         if !path.is_file() {
@@ -81,7 +82,7 @@ pub(super) fn is_locked(dir: &Path) -> bool {
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// The previous and the set-aside stores in the `NAME.disk` at `disk`, as far as it can be read.
+/// The previous and the set-aside stores in the `NAME.disk` at `disk`. Read errors are ignored.
 pub(crate) fn old_stores(disk: &Path) -> Vec<PathBuf> {
     let old = [ASIDE, PREVIOUS].map(|prefix| numbered(disk, prefix).unwrap_or_default());
     old.into_iter().flatten().map(|(_, dir)| dir).collect()
@@ -107,7 +108,7 @@ fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
     Ok(dirs)
 }
 
-/// Moves a store in `disk` to the next free name with that prefix, and returns where it is.
+/// Renames a store in `disk` to the next free name with that prefix, and returns the new path.
 pub(super) fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<PathBuf, Error> {
     let last = numbered(disk, prefix)?.pop();
     let number = last.map_or(1, |(last, _)| u64::from(last) + 1);
@@ -115,7 +116,7 @@ pub(super) fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<Pa
     rename(store, &next).map(|()| next)
 }
 
-/// Deletes a store in `disk`. A power cut leaves all of it, or nothing.
+/// Deletes a store in `disk` atomically: a power loss leaves all of it, or nothing.
 pub(super) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
     let trash = disk.join(TRASH);
     remove(&trash)?;

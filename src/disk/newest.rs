@@ -1,9 +1,11 @@
-//! The file `newest` in a store, which names its newest file of records. Those files alone cannot tell that the last one is missing,
-//! or has lost its end after a close, or is left from another store.
+//! The file `newest`, which points to the newest log file of a store. The log files alone cannot
+//! show that the last one is missing, was truncated after a clean close, or is left over from
+//! another store.
 //!
-//! It is written after the head of a new file is durable, and before that file gets a frame. So whenever a crash comes, the file that
-//! it names exists, and a later file has only a head. Earlier releases ignore it, and their files have no [store id](super::file::Head).
-//! A store without it, or with a damaged one, is read without these checks.
+//! It is written after the header of a new log file is durable, and before that file gets a frame.
+//! So after any crash, the file that it names exists, and a later file has only a header. Earlier
+//! releases ignore it, and their files have no [log id](super::file::Head). A store whose `newest`
+//! is missing or damaged is read without these checks.
 
 use std::fs::File;
 use std::io::Read;
@@ -18,13 +20,13 @@ pub(super) const NAME: &str = "newest";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Newest {
-    /// The id that the heads of this store have.
+    /// The log id in the file headers of this store.
     pub(super) store: u64,
-    /// The number of the file.
+    /// The number of the newest log file.
     pub(super) number: u64,
-    /// The file has at least so many durable bytes. After a close, these are all.
+    /// That file has at least this many durable bytes. After a clean close, this is its length.
     pub(super) durable: u64,
-    /// The node that wrote it.
+    /// The node that wrote this file.
     pub(super) node: String,
 }
 

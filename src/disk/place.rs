@@ -1,8 +1,10 @@
-//! Finds the folder of a node in the data directory, and locks it.
+//! Finds a node's store directory (`NAME.disk`) in the data directory, and locks it.
 //!
-//! NAME is without the host, since a container gets a new one at each start. Several nodes of one name may share a data directory, and
-//! then have `NAME~2.disk` and so on. A node takes the folder that it had last, or else one that no running node has. Of these it takes
-//! the one that was written last: the others may be of nodes that have left the cluster, which would wait for the folders of its members.
+//! NAME omits the host, because a container gets a new host name at each start. Several nodes of
+//! one name may share a data directory, and then use `NAME~2.disk` and so on. A node takes the
+//! directory that it used last, or else one that no running node has locked. Among those it takes
+//! the most recently written one: the others may belong to nodes that have left the cluster, and
+//! the cluster would wait for the stores of its members.
 
 use std::cmp::Reverse;
 use std::fs::{self, File, TryLockError};
@@ -17,35 +19,39 @@ use super::restores::{check_unmixed, is_unknown_to_others};
 use super::store::files;
 use crate::protocol::types::{FolderId, NodeName};
 
-/// The most folders of one name.
+/// The maximum number of store directories of one name.
 const FOLDERS_MAX: usize = 1_024;
 
-/// A process that has just ended may hold its lock for a moment longer, in a child that it was starting.
+/// Lock retries for the node's own directory. A process that has just ended may hold its lock a
+/// moment longer, in a child that it was spawning.
 const LOCK_TRIES: u32 = 20;
-/// A neighbour that looks whether a node runs holds its lock for an instant.
+/// Lock retries for other directories. A neighbour that probes whether a node is running holds the
+/// lock for an instant.
 const FREE_LOCK_TRIES: u32 = 3;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// A folder that no other node uses.
+/// A store directory that this node has locked.
 #[derive(Debug)]
 pub(crate) struct Place {
     dir: PathBuf,
     label: Label,
     is_label_written: bool,
-    /// The system unlocks it when the process ends, however it ends.
+    /// The operating system releases the lock when the process ends, however it ends.
     lock: File,
 }
 
 impl Place {
-    /// Takes the folder of that node in the directory `data`, and creates it if there is none.
+    /// Locks the store directory of `node` in the data directory, and creates it if there is none.
     ///
     /// # Errors
-    /// A running node of the same name has the folder, a later release has written it, its files do not belong together, or the system refuses.
+    /// A running node of the same name holds the lock, a later release wrote the store, its files
+    /// do not belong together, or an I/O error occurs.
     pub(crate) fn take(data: &Path, node: &NodeName) -> Result<Self, Error> {
         Self::take_one_of(FOLDERS_MAX, data, node)
     }
 
-    /// The same for a node that has the only copy of its servers. It must not begin empty because its predecessor still runs.
+    /// The same for a solo node, which has the only copy of its actors. It must not start empty
+    /// just because its predecessor is still running.
     pub(crate) fn take_first(data: &Path, node: &NodeName) -> Result<Self, Error> {
         Self::take_one_of(1, data, node)
     }
@@ -83,10 +89,11 @@ impl Place {
         &self.label.node
     }
 
-    /// Makes the folder again, with its id, if somebody has removed it or the data directory.
+    /// Recreates the store directory, with the same id, if somebody has removed it or the data
+    /// directory.
     ///
     /// # Errors
-    /// Another folder is in its place, or the system refuses.
+    /// Another store directory has taken its place, or an I/O error occurs.
     pub(super) fn keep(&mut self) -> Result<(), Error> {
         let path = self.dir.join(LOCK);
         match fs::metadata(&path) {
@@ -105,28 +112,29 @@ impl Place {
         Ok(())
     }
 
-    /// The directory of the store.
+    /// The directory of the current store.
     pub(super) fn records(&self) -> PathBuf {
         self.dir.join(RECORDS)
     }
 
-    /// Creates the directory of the store, unless it is there.
+    /// Creates the directory of the current store, unless it exists.
     pub(super) fn create_records(&self) -> Result<(), Error> {
         create(&self.records())
     }
 
     fn lock(dir: &Path, node: &NodeName, tries: u32) -> Result<Self, Error> {
-        // A later release may lock in another way, so this comes first.
+        // Check the format first, because a later release may lock differently.
         Label::read(dir)?;
         let lock = take_lock(dir, tries)?;
         let before = Label::read(dir)?;
         check_unmixed(dir, before.as_ref())?;
-        // The clones of a machine image would all have one id. A node of the same name is no clone, and keeps its id: the others may
-        // have noted it as a member before it has written anything.
+        // The clones of a machine image would all have the same id. A node of the same name is not
+        // a clone, and keeps its id: the others may have recorded it as a member before it has
+        // written anything.
         let may_be_clone = |it: &Label| it.node != node.as_str() && is_unknown_to_others(dir, it);
         let kept = before.as_ref().filter(|it| !may_be_clone(it));
         if before.is_some() && kept.is_none() && dir.join(RECORDS).exists() {
-            // Its note would wait for the old id.
+            // With this manifest, a cold start would wait for the old id.
             delete_store(dir, &dir.join(RECORDS))?;
         }
         let label = Label {
@@ -139,7 +147,8 @@ impl Place {
             false => label.write(dir),
         };
         let is_label_written = written.is_ok();
-        // A node must be able to start from a full disk. It writes the label before its first checkpoint then.
+        // A node must be able to start on a full disk. It then writes the label before its first
+        // checkpoint.
         written.or_else(|error| before.map(drop).ok_or(error))?;
         Ok(Self {
             dir: dir.to_owned(),
@@ -150,7 +159,7 @@ impl Place {
     }
 }
 
-/// Locks a folder, and creates it if there is none.
+/// Locks a store directory, and creates it if it does not exist.
 fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     create(dir)?;
     let path = dir.join(LOCK);
@@ -167,7 +176,7 @@ fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
     Ok(lock)
 }
 
-/// When the records in a folder were written last. None if it has none.
+/// When the log files in a store directory were last written. None if there are none.
 fn last_written(dir: &Path) -> Option<SystemTime> {
     let records = dir.join(RECORDS);
     let numbers = files::numbers(&records).ok()?.into_iter();

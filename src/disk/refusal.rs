@@ -1,8 +1,10 @@
-//! The marker `refused`: an empty file which says that the store lacks the last checkpoint. A full disk mostly has room for a name.
+//! The marker `refused`: an empty file which says that the store lacks the last checkpoint. A full
+//! disk usually still has room for a directory entry.
 //!
-//! Two threads write it. The writer does so when a checkpoint fails. While the writer hangs in a checkpoint, a short-lived thread does.
-//! That thread may run late, so it looks under the lock whether a checkpoint is still due. A complete checkpoint ends that under the
-//! same lock, and removes the marker. So no marker appears after the checkpoint that should have removed it.
+//! Two threads create it. The writer thread does when a checkpoint fails. While the writer hangs in
+//! a checkpoint, a short-lived thread does. That thread may run late, so it checks under the lock
+//! whether a checkpoint is still due. A complete checkpoint clears that flag under the same lock,
+//! and removes the marker. So no marker appears after the checkpoint that should have removed it.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -18,20 +20,20 @@ const NAME: &str = "refused";
 #[derive(Debug)]
 pub(crate) struct Refusal {
     dir: PathBuf,
-    /// Whether a checkpoint was ordered since the last complete one.
+    /// Whether a checkpoint was requested since the last complete one.
     is_due: AtomicBool,
     has_thread: AtomicBool,
     marker: Mutex<Marker>,
 }
 
-/// What is durable.
+/// The durable state of the marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Marker {
     Absent,
     Present,
-    /// The last change has failed, or had no fsync.
+    /// The last change failed, or was not fsynced.
     Unknown,
-    /// The store has ended, and the directory may be another node's.
+    /// The store was dropped, and another node may own the directory now.
     Released,
 }
 
@@ -54,7 +56,7 @@ impl Refusal {
         dir.join(NAME).exists()
     }
 
-    /// Notes that a checkpoint was ordered. This never blocks.
+    /// Records that a checkpoint was requested. This never blocks.
     pub(crate) fn expect_checkpoint(&self) {
         self.is_due.store(true, SeqCst);
     }
@@ -78,7 +80,8 @@ impl Refusal {
         spawned.ok()
     }
 
-    /// Notes whether the disk has refused the last checkpoint, as far as the disk takes that.
+    /// Creates or removes the marker, depending on whether the last checkpoint failed. This is best
+    /// effort.
     pub(super) fn note(&self, has_refused: bool) {
         let mut marker = lock(&self.marker);
         self.is_due.fetch_and(has_refused, SeqCst);
@@ -102,7 +105,7 @@ impl Refusal {
         }
     }
 
-    /// Ends all changes.
+    /// Prevents all further changes of the marker.
     pub(super) fn release(&self) {
         *lock(&self.marker) = Marker::Released;
     }

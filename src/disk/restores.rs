@@ -1,5 +1,5 @@
-//! Recognises what a restore by hand leaves: a backup over a later store, a store under its old name, or a cloned machine image.
-//! Nothing here changes a file.
+//! Detects mistakes of a manual restore: a backup unpacked over a later store, a store under a
+//! node's old name, or a cloned machine image. Nothing here changes a file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,13 +12,13 @@ use super::store::{files, read};
 use crate::protocol::disks::Seat;
 use crate::protocol::types::NodeName;
 
-/// A store with more bytes is taken to have records, without being read.
+/// A larger store is assumed to have records, without being read.
 const SMALL_MAX: u64 = 1 << 20;
 
-/// The `NAME.disk` in `data` that this node seems to have had under another name.
+/// The `NAME.disk` in `data` that this node seems to have used under another name.
 ///
-/// It is the only one beside the node's own, it has records while that has none, and its peers were on other machines. Otherwise
-/// several nodes may just share the data directory.
+/// It must be the only one beside the node's own, have records while the node's own has none, and
+/// have had its peers on other machines. Otherwise several nodes may just share the data directory.
 pub(crate) fn store_of_old_name(data: &Path, node: &NodeName) -> Option<PathBuf> {
     let own = data.join(format!("{}.disk", node.short()));
     let mut others = disks(data);
@@ -49,20 +49,21 @@ pub(crate) fn unused_stores(own: &Path) -> Vec<PathBuf> {
     unused
 }
 
-/// Checks that no backup was unpacked over a later store in `disk`. That overwrites `newest` and the label, and leaves the later files.
+/// Checks that no backup was unpacked over a later store in `disk`. Unpacking overwrites `newest`
+/// and the label, and leaves the later log files.
 pub(super) fn check_unmixed(disk: &Path, label: Option<&Label>) -> Result<(), Error> {
     let dir = disk.join(RECORDS);
     let Some(newest) = Newest::read(&dir) else {
         return Ok(());
     };
-    // The files of an earlier release have no store id, and may follow after a downgrade.
+    // The files of an earlier release have no log id, and may follow after a downgrade.
     let store_of = |file: &read::Listed| file.head.map(|head| head.store).filter(|id| *id != 0);
     let listed = read::list(&dir)?;
     let mut later = listed.iter().filter(|file| file.number > newest.number);
     let has_later =
         later.any(|it| store_of(it).is_some_and(|id| it.has_frames || id != newest.store));
-    // The backup of an earlier release has no `newest`, so only its label shows it. After a downgrade, such a release writes the label
-    // too, but only for a node of another name.
+    // The backup of an earlier release has no `newest`, so only its label gives it away. After a
+    // downgrade such a release also writes the label, but only for a node of another name.
     let has_old_label = label.is_some_and(|label| {
         let is_older = || modified(&disk.join(LABEL)) < modified(&dir.join(newest::NAME));
         !label.has_newest && (label.node == newest.node || is_older())
@@ -73,11 +74,12 @@ pub(super) fn check_unmixed(disk: &Path, label: Option<&Label>) -> Result<(), Er
     }
 }
 
-/// Whether the store in `disk` has no records, and knows of no other member. Then nobody waits for its id.
+/// Whether the store in `disk` has no records, and its manifest names no other member. Then nobody
+/// waits for its id.
 pub(super) fn is_unknown_to_others(disk: &Path, label: &Label) -> bool {
     let is_alone = |(_, contents): (_, read::Contents)| {
         let mut seats = contents.found.note.seats.iter();
-        // A disk that has refused a checkpoint may have missed the note that names the others.
+        // A disk that has refused a checkpoint may have missed the manifest that names the others.
         !contents.found.has_refused && seats.all(|seat| seat.folder == Some(label.id))
     };
     !has_records(disk) && read::all(&disk.join(RECORDS), |_| {}).is_ok_and(is_alone)

@@ -1,27 +1,29 @@
-//! How many bytes the records may take, and when a rewrite is worth its work.
+//! Disk space policy: the size limit of a store, the free space reserve, and when to trigger
+//! compaction.
 
 use std::path::Path;
 
 use super::error::Error;
 
-/// A twentieth of a disk stays free for others, and this much at most.
+/// The free space reserve for other programs is a twentieth of the disk, and at most this much.
 const RESERVE_MAX: u64 = 1 << 30;
 
-/// Old versions may take this much, beside as many bytes as the latest versions.
+/// Compaction threshold: old versions may take as many bytes as the latest versions, plus this
+/// much.
 const SLACK: u64 = 64 << 20;
 
-/// The most bytes of a node's records.
+/// The size limit of a node's store in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Limit(pub(crate) u64);
 
 impl Limit {
-    /// Enough for ten million small servers that change all the time.
+    /// Enough for ten million small actors that change all the time.
     pub(crate) const DEFAULT: Self = Self(32 << 30);
 
-    /// Less would not hold a few notes and their rewrite.
+    /// Less would not hold a few manifests and their compaction.
     pub(crate) const MIN: Self = Self(1 << 20);
 
-    /// Checks that files in `dir` which have `bytes` may get `more`.
+    /// Checks that a store of size `bytes` in `dir` may grow by `more`.
     pub(super) fn check(self, dir: &Path, bytes: u64, more: u64) -> Result<(), Error> {
         if bytes.saturating_add(more) > self.0 {
             return Err(Error::AtLimit(self.0));
@@ -34,9 +36,11 @@ impl Limit {
         }
     }
 
-    /// Whether files in `dir` which have `bytes`, and had `rewritten` after their last rewrite, should be rewritten.
+    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `rewritten` after the last
+    /// compaction.
     ///
-    /// A rewrite needs room for all records once more. So where room is short, it begins when half of the room is taken.
+    /// Compaction needs space for a second copy of all records. So when space is short, it starts
+    /// once half of the space is used.
     pub(super) fn wants_rewrite(self, dir: &Path, bytes: u64, rewritten: u64) -> bool {
         let spare = free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
         let room = self.0.min(bytes.saturating_add(spare));
@@ -44,7 +48,8 @@ impl Limit {
     }
 }
 
-/// How many bytes are free on the disk of `dir`, and how many of them are for others. None if the system does not tell.
+/// The free bytes on the disk of `dir`, and the reserve among them. None if the operating system
+/// does not report them.
 fn free(dir: &Path) -> Option<(u64, u64)> {
     let disk = rustix::fs::statvfs(dir).ok().filter(|it| it.f_blocks > 0)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);

@@ -1,4 +1,5 @@
-//! Reads the stores of stopped nodes, for a rescue. Nothing here creates or changes a file.
+//! Reads the stores of stopped nodes, for an offline export. Nothing here creates or changes a
+//! file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use crate::protocol::types::FolderId;
 /// `path` is a data directory, a `NAME.disk`, or a directory of records. Previous and set-aside stores are included.
 ///
 /// # Errors
-/// [`Error::Locked`] if a running node uses one of them, or the system refuses.
+/// [`Error::Locked`] if a running node uses one of them, or an I/O error.
 pub(crate) fn find_stores(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut stores = Vec::new();
     collect(path, 2, &mut stores)?;
@@ -28,20 +29,23 @@ pub(crate) fn find_stores(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(stores)
 }
 
-/// Passes all intact entries of the directory of records `dir` to `take`, oldest first. [`Contents::damage`] names what is not intact.
+/// Passes all intact entries of the store in `dir` to `take`, oldest first. [`Contents::damage`]
+/// lists the damage.
 ///
 /// # Errors
-/// A later release wrote a file, or the system refuses. `take` may have got some entries by then.
+/// A later release wrote a file, or an I/O error occurred. `take` may have received some entries by
+/// then.
 pub(crate) fn read_store(dir: &Path, take: impl FnMut(&Entry<'_>)) -> Result<Contents, Error> {
     Ok(read::all(dir, take)?.1)
 }
 
-/// The id of the `NAME.disk` that has this directory of records. A manifest knows the members by these ids.
+/// The id of the `NAME.disk` that contains this directory of records. A manifest identifies the
+/// members by these ids.
 pub(crate) fn id_of_store(dir: &Path) -> Option<FolderId> {
     Some(Label::read(&dir.join("..")).ok()??.id)
 }
 
-/// Adds `dir` if it has files of records, or else such directories up to `depth` levels below it.
+/// Adds `dir` if it has log files, or else such directories up to `depth` levels below it.
 fn collect(dir: &Path, depth: u8, stores: &mut Vec<PathBuf>) -> Result<(), Error> {
     let entries = fs::read_dir(dir).map_err(at("read", dir))?;
     if !files::numbers(dir)?.is_empty() {

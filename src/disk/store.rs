@@ -1,4 +1,6 @@
-//! The store appends batches to its newest file. It begins a new file in each process, so that no torn end is in the middle of one.
+//! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
+//! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
+//! middle of a file.
 
 pub(super) mod files;
 pub(super) mod read;
@@ -22,11 +24,12 @@ use files::Files;
 
 pub(crate) use read::{Contents, Damage};
 
-/// A file with so many bytes gets no more.
+/// Log rotation: a file of this size gets no more batches.
 const FILE_FULL: u64 = 64 << 20;
 
-/// An empty file of this name says that an fsync has failed, and no rewrite has ended since. The system may go on showing bytes that
-/// never reached the disk, and report the next fsync as a success. So the next process cannot tell in any other way.
+/// An empty marker file: an fsync has failed, and no compaction has finished since. The page cache
+/// may keep showing bytes that never reached the disk, and the next fsync may report success. So
+/// the next process has no other way to find out.
 const SYNC_FAILED: &str = "sync-failed";
 
 /// The records of one node.
@@ -36,29 +39,30 @@ pub(crate) struct Store {
     dir: PathBuf,
     limit: Limit,
     files: Files,
-    /// The last file, if it takes more batches.
+    /// The last file, if it accepts more batches.
     open: Option<File>,
-    /// The first file of the rewrite that is under way.
+    /// The first file of the compaction in progress.
     rewrite: Option<u64>,
-    /// How many bytes all files had after the last rewrite.
+    /// The total size of the files after the last compaction.
     rewritten: u64,
-    /// Whether the files may lack batches that were written. Only a rewrite heals this.
+    /// Whether the files may lack batches that were written. Only a compaction repairs this.
     has_lost: bool,
-    /// Whether [`SYNC_FAILED`] is there, or should be.
+    /// Whether [`SYNC_FAILED`] exists, or should exist.
     has_failed_sync: bool,
     refusal: Arc<Refusal>,
     /// The damage that [`open`](Self::open) has found.
     damage: Vec<Damage>,
-    /// False only if the files are known to have no record, so that they may be deleted.
+    /// False only if the files are known to contain no record, so that they may be deleted.
     has_records: bool,
-    /// Spares each checkpoint a look for previous stores.
+    /// Saves each checkpoint a directory scan for previous stores.
     may_have_previous: bool,
-    /// For tests: what was written and not synced. It ends with the store, as in a power cut.
+    /// For tests: the bytes that were written but not fsynced. They are dropped with the store, as
+    /// in a power loss.
     unsynced: Option<Vec<u8>>,
 }
 
 impl Store {
-    /// A store that has not looked at its files yet. [`open`](Self::open) must follow.
+    /// A store that has not read its files yet. [`open`](Self::open) must follow.
     pub(crate) fn new(place: Place, limit: Limit) -> Self {
         Self {
             dir: place.records(),
@@ -78,12 +82,13 @@ impl Store {
         }
     }
 
-    /// Makes the end of this store take all that was not synced, as a power cut may.
+    /// Simulates power losses: dropping this store discards everything that was not fsynced.
     pub(crate) fn play_power_cuts(&mut self) {
         self.unsynced = Some(Vec::new());
     }
 
-    /// Checks all files, and returns what they have. After damage or a failed fsync, the store [has lost](Self::has_lost) something.
+    /// Runs crash recovery, verifies all files, and returns a summary of them. After damage or a
+    /// failed fsync, the store [has lost](Self::has_lost) something.
     ///
     /// # Errors
     /// The files stay as they are.
@@ -94,7 +99,7 @@ impl Store {
         for previous in self.previous(false)? {
             contents.add_previous(&read::all(&previous, |_| {})?.1);
         }
-        // A folder that cannot be written is a mistake to correct now. One that is full may get room.
+        // An unwritable directory is a mistake to fix now. A full disk may get space later.
         let probe = self.dir.join("probe");
         match private_file()
             .open(&probe)
@@ -108,18 +113,18 @@ impl Store {
             files.left_over.iter().try_for_each(|path| delete(path))?;
         }
         self.files = files;
-        // If only the process has ended, the system may not have written its last batches yet.
+        // If only the process has crashed, its last batches may still be in the page cache.
         let sync = |path| File::open(path).and_then(|file| file.sync_data());
         let has_failed = self.files.last().is_some() && sync(self.last_path()).is_err();
         if has_failed || self.dir.join(SYNC_FAILED).exists() {
-            // The next head must not call bytes durable that may be only in the page cache.
+            // The next header must not declare bytes durable that may be only in the page cache.
             self.files.on_disk = self.files.proven;
             self.on_failed_sync();
         }
         self.has_lost |= contents.found.is_damaged;
         self.damage.clone_from(&contents.damage);
         self.has_records = contents.found.has_records || contents.found.is_damaged;
-        // Nobody knows how many old versions there are. We take half of the bytes for them.
+        // The share of old versions is unknown. Assume half.
         self.rewritten = self.bytes() / 2;
         Ok(contents)
     }
@@ -127,7 +132,7 @@ impl Store {
     /// Passes all intact entries to `take`, oldest first.
     ///
     /// # Errors
-    /// `take` may have got some of the entries by then. They do not count.
+    /// `take` may have received some entries by then. The caller must discard them.
     pub(crate) fn read(&mut self, take: impl FnMut(&Entry<'_>)) -> Result<Contents, Error> {
         self.sync()?;
         let (_, contents) = read::all(&self.dir, take)?;
@@ -137,8 +142,9 @@ impl Store {
         Ok(contents)
     }
 
-    /// Looks whether the files are as this store has left them: the system goes on writing to one that somebody has removed or
-    /// overwritten. If they are not, it sets the rest aside, and the store [has lost](Self::has_lost) all. Returns whether that was so.
+    /// Checks that nobody has removed or overwritten the files, because writes to such a file would
+    /// still succeed. If somebody has, this sets the remaining files aside and returns true. The
+    /// store then [has lost](Self::has_lost) everything.
     pub(crate) fn look_at_files(&mut self) -> Result<bool, Error> {
         self.place.keep()?;
         if self.has_its_files()? {
@@ -153,7 +159,8 @@ impl Store {
     /// Appends a batch.
     ///
     /// # Errors
-    /// Nothing of the batch was written. It must be written before any other: the disk may have room by then.
+    /// Nothing of the batch was written. Retry it before any other batch: the disk may have space
+    /// by then.
     pub(crate) fn write(&mut self, batch: &mut Batch) -> Result<(), Error> {
         if batch.is_empty() {
             return Ok(());
@@ -164,11 +171,11 @@ impl Store {
         self.append(batch)
     }
 
-    /// Waits until all batches are on disk.
+    /// Fsyncs all batches.
     ///
     /// # Errors
-    /// The batches since the last sync may be missing, even if a later sync succeeds: the system does not try again. So the store
-    /// [has lost](Self::has_lost) something.
+    /// The batches since the last fsync may be missing even if a later one succeeds, because the
+    /// kernel does not retry the writes. So the store [has lost](Self::has_lost) something.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         let (len, path) = (self.files.last_len(), self.last_path());
         let Some(file) = self.open.as_mut().filter(|_| self.files.on_disk < len) else {
@@ -184,17 +191,18 @@ impl Store {
         Ok(())
     }
 
-    /// Syncs, and notes that nothing is missing.
+    /// Fsyncs, and records a clean close.
     pub(crate) fn close(&mut self) -> Result<(), Error> {
         self.sync()?;
         self.append(&mut Batch::default())?;
         self.sync()?;
-        // Without this, damage to the last frames passes for a torn end. Nothing else depends on it.
+        // Without this, damage to the last frames would look like a torn tail. Nothing else depends
+        // on it.
         let _ = self.newest().write(&self.dir);
         Ok(())
     }
 
-    /// Notes for the next reader whether the disk has refused the last cut, as far as the disk takes that.
+    /// Records for the next reader whether the last checkpoint failed. This is best effort.
     pub(crate) fn note_refusal(&mut self, has_refused: bool) {
         if self.has_failed_sync && has_refused {
             self.mark_failed_sync();
@@ -212,30 +220,32 @@ impl Store {
         &self.damage
     }
 
-    /// Whether the files have many old versions.
+    /// Whether enough old versions have piled up for a compaction.
     pub(crate) fn wants_rewrite(&self) -> bool {
         self.limit
             .wants_rewrite(self.place.dir(), self.bytes(), self.rewritten)
     }
 
-    /// Whether the files may lack batches, and no rewrite has begun since.
+    /// Whether the files may lack batches, and no compaction has begun since.
     pub(crate) fn has_lost(&self) -> bool {
         self.has_lost
     }
 
-    /// Begins a rewrite. Each record must now be written once more.
+    /// Begins a compaction. Each record must now be written again.
     pub(crate) fn begin_rewrite(&mut self) -> Result<(), Error> {
         self.begin_file(self.files.first)?;
         (self.rewrite, self.has_lost) = (self.files.last(), false);
         Ok(())
     }
 
-    /// Deletes the files from before the rewrite. Does nothing if a sync has failed since it began.
+    /// Deletes the files from before the compaction. Does nothing if an fsync has failed since the
+    /// compaction began.
     pub(crate) fn end_rewrite(&mut self) -> Result<(), Error> {
         let Some(first) = self.rewrite else {
             return Ok(());
         };
-        // The head of this file says that the old ones do not count any more, whichever of them a power cut leaves.
+        // The header of the new file makes the old files obsolete, whichever of them survive a
+        // power loss.
         self.begin_file(first)?;
         let old = self.files.drop_before(first);
         (self.rewrite, self.rewritten) = (None, self.bytes());
@@ -246,12 +256,12 @@ impl Store {
             .try_for_each(|number| delete(&files::path(&self.dir, number)))
     }
 
-    /// How many bytes the files have.
+    /// The total size of the files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.files.lens.values().sum()
     }
 
-    /// How many bytes the records may take.
+    /// The size limit of the store.
     pub(crate) fn limit(&self) -> Limit {
         self.limit
     }
@@ -298,7 +308,7 @@ impl Store {
             None => file,
         };
         if let Err(error) = to.write_all(&head).and_then(|()| to.write_all(entries)) {
-            // Otherwise the end of the file would be of no use, and take room on a disk that is full.
+            // Truncate the partial frame. It is useless, and would take space on a full disk.
             if file.set_len(len).is_err() {
                 self.lose();
             }
@@ -308,7 +318,7 @@ impl Store {
         Ok(())
     }
 
-    /// Begins the next file. Files before `first` do not count from then on.
+    /// Starts the next file. Files before `first` are obsolete from then on.
     fn begin_file(&mut self, first: u64) -> Result<(), Error> {
         self.sync()?;
         self.place.create_records()?;
@@ -335,7 +345,7 @@ impl Store {
         files::path(&self.dir, self.files.last().unwrap_or_default())
     }
 
-    /// Notes that batches since the last sync may be missing on the disk.
+    /// Records that the batches since the last fsync may be missing on the disk.
     fn lose(&mut self) {
         (self.open, self.rewrite, self.has_lost) = (None, None, true);
     }
@@ -346,7 +356,8 @@ impl Store {
         self.mark_failed_sync();
     }
 
-    /// Creates [`SYNC_FAILED`] if the disk takes it. It needs no fsync: after a reboot, the files show what they really have.
+    /// Creates [`SYNC_FAILED`], best effort. It needs no fsync: after a reboot, the files show
+    /// their real contents.
     fn mark_failed_sync(&self) {
         let _ = private_file().open(self.dir.join(SYNC_FAILED));
     }
@@ -365,12 +376,12 @@ impl Drop for Store {
     }
 }
 
-/// Creates a file with a durable head.
+/// Creates a log file with a durable header.
 fn create_file(dir: &Path, number: u64, head: Head) -> Result<File, Error> {
     let path = files::path(dir, number);
     let create = || -> io::Result<File> {
         let mut file = private_file().append(true).open(&path)?;
-        // An earlier try may have left a part of the head.
+        // An earlier attempt may have left a partial header.
         file.set_len(0)?;
         file.write_all(&head.to_bytes(number))?;
         file.sync_all()?;
@@ -378,7 +389,7 @@ fn create_file(dir: &Path, number: u64, head: Head) -> Result<File, Error> {
         Ok(file)
     };
     create().map_err(|error| {
-        // A reader ignores a last file without a head, so it does no harm if this fails.
+        // A reader ignores a last file without a header, so a failure here is harmless.
         let _ = fs::remove_file(&path);
         at("create", &path)(error)
     })

@@ -1,4 +1,5 @@
-//! What a node counts on, with real files. This file has the scenes of one store.
+//! Tests the guarantees of the storage engine on real files. This file has the helpers, and the
+//! scenarios of a single store.
 
 mod damage;
 mod folders;
@@ -27,7 +28,7 @@ const KIND: Kind = Kind(7);
 /// The latest data of each name.
 type Records = BTreeMap<String, Vec<u8>>;
 
-/// A data directory with the folder of one node.
+/// A data directory with the store of one node.
 struct Data(TempDir);
 
 impl Data {
@@ -35,7 +36,7 @@ impl Data {
         Self(tempdir().expect("a directory"))
     }
 
-    /// The store, before it has looked at its files.
+    /// The store, before it has read its files.
     fn store(&self, limit: Limit) -> Store {
         let place = Place::take(self.0.path(), &NodeName::new("a@here"));
         Store::new(place.expect("the folder is free"), limit)
@@ -55,7 +56,7 @@ impl Data {
         self.try_open().expect("the store opens")
     }
 
-    /// Why the store does not open. Its files are as before.
+    /// Returns why the store does not open, and checks that its files are unchanged.
     #[track_caller]
     fn refused(&self) -> Error {
         let before = tree(&self.disk());
@@ -76,13 +77,13 @@ impl Data {
         self.dir().join(format!("{number:010}.records"))
     }
 
-    /// How many bytes the files have, as the system tells.
+    /// The total size of the log files on the file system.
     fn bytes(&self) -> u64 {
         let len = |(_, bytes): (PathBuf, Vec<u8>)| bytes.len() as u64;
         self.files().into_iter().map(len).sum()
     }
 
-    /// The files of records, with their bytes.
+    /// The log files, with their bytes.
     fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let is_of_records = |path: &Path| path.extension().is_some_and(|it| it == "records");
         let all = tree(&self.dir()).into_iter();
@@ -107,7 +108,8 @@ fn bytes_of(file: &Path) -> Vec<u8> {
     fs::read(file).expect("a file")
 }
 
-/// Gives a file these bytes. It does not empty the file first: some file systems would then write it to the disk, thousands of times.
+/// Overwrites a file. It does not truncate the file first: some file systems would then flush it to
+/// the disk, thousands of times.
 fn replace(path: &Path, bytes: impl AsRef<[u8]>) {
     let bytes = bytes.as_ref();
     let mut file = private_file().open(path).expect("a file");
@@ -239,7 +241,7 @@ fn an_end_that_was_cut_off_costs_the_last_batch_and_is_told() {
 
     let (_, contents, all) = data.open();
     assert_eq!((contents.was_closed, all), (false, records(&[("a", "1")])));
-    // The torn end is no damage later on, when other files follow.
+    // The torn tail does not count as damage later, when other files follow.
     run(&data, &[("c", "3")]);
     let (_, contents, all) = data.open();
     assert!(contents.was_closed);
@@ -312,7 +314,7 @@ fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
 
 #[test]
 fn far_below_the_limit_a_rewrite_waits_until_most_bytes_are_old_versions() {
-    // The system tells no free room for this path, so the room on this machine does not count.
+    // This path does not exist, so the free space on this machine plays no role.
     let data = Data::new();
     let wants = |mib: u64, rewritten_mib: u64| {
         Limit::DEFAULT.wants_rewrite(&data.dir(), mib << 20, rewritten_mib << 20)

@@ -1,4 +1,5 @@
-//! What a program and an operator can ask of the disks of a cluster.
+//! The durability API of a node, for applications and operators: disk status, safe rolling
+//! restarts, and the full shutdown.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use crate::protocol::disks::{GIVEN_UP_AFTER, Input, Standing};
 use crate::protocol::members::Status;
 
 impl Node {
-    /// How far the [disk](super::NodeBuilder::disk) of each member is, sorted by name. Empty if no member has one, and while this node
-    /// is in no cluster that answers.
+    /// The status and lag of each member's [disk](super::NodeBuilder::disk), sorted by name. Empty
+    /// if no member has a disk, and while this node is not in a serving cluster.
     pub fn disks(&self) -> Vec<DiskInfo> {
         let standings = self.shared.standings.borrow().1.clone();
         let now = self.shared.lease.now();
@@ -38,17 +39,18 @@ impl Node {
         standings.into_iter().map(info).collect()
     }
 
-    /// Finds this node among the [`disks`](Self::disks).
+    /// This node's entry in [`disks`](Self::disks).
     pub(super) fn own_disk(&self) -> Option<DiskInfo> {
         self.disks().into_iter().find(|it| it.node == *self.name())
     }
 
-    /// Waits until the next node may be stopped: this node serves all actors, all copies are in place, and each member that has a disk has its
-    /// copies there. If all have one, they also have each change from before this call. In a rolling restart,
-    /// call this on the node that was started last.
+    /// Waits until it is safe to stop the next node: this node serves all actors, all copies are in
+    /// place, and each member with a disk has its copies on that disk. If all members have disks,
+    /// every change from before this call is durable, too. In a rolling restart, call this on the
+    /// node that was started last.
     ///
     /// # Errors
-    /// [`DiskError::NotSafe`] if that takes longer than `patience`, or this node leaves.
+    /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
     pub async fn wait_safe(&self, patience: Duration) -> Result<(), DiskError> {
         let (mut info, mut standings) = (
             self.shared.info.subscribe(),
@@ -77,7 +79,7 @@ impl Node {
         )))
     }
 
-    /// Brings all changes so far to the disks, if all members have one that works. False if that has failed.
+    /// Makes all changes so far durable, if all members have working disks. False if that failed.
     async fn flush(&self, patience: Duration) -> bool {
         match sure::begin(&self.shared) {
             Ok(epoch) => sure::wait(&self.shared, epoch, patience).await.is_ok(),
@@ -85,17 +87,20 @@ impl Node {
         }
     }
 
-    /// Stops all members of the cluster together. They answer the calls that are under way, write everything to their disks, and hand
-    /// nothing over. When all are started again, the cluster goes on where it stopped.
+    /// Shuts down the whole cluster gracefully. All members finish the calls in progress, write
+    /// everything to their disks, and hand nothing over. When all are started again, the cluster
+    /// continues where it stopped.
     ///
-    /// This returns when this node has stopped. On the other nodes, [`stopped`](Self::stopped) returns. A member that cannot be reached
-    /// goes on running, and answers nobody.
+    /// Returns when this node has stopped. On the other nodes, [`stopped`](Self::stopped) returns.
+    /// An unreachable member keeps running, but answers no calls.
     ///
     /// # Errors
-    /// [`DiskError::NoDisk`] and [`DiskError::GivenUp`]: no node stops. [`DiskError::NotSafe`]: the same, since this node still looks for its
-    /// cluster. [`DiskError::NotWritten`]: all have stopped.
+    /// With [`DiskError::NoDisk`] and [`DiskError::GivenUp`], no node stops. The same holds for
+    /// [`DiskError::NotSafe`]: this node is still looking for its cluster. With
+    /// [`DiskError::NotWritten`], all nodes have stopped.
     pub async fn stop_all(&self) -> Result<(), DiskError> {
-        // A disk may have failed a moment ago. After this round it has written, or is given up.
+        // A disk may have failed a moment ago. After this sync round it has either written, or is
+        // given up.
         let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
         if self.view().status.answers() && !self.flush(patience).await {
             let mut standings = self.shared.standings.subscribe();
@@ -117,7 +122,7 @@ impl Node {
         }
     }
 
-    /// Why the next node should not be stopped now.
+    /// Why it is not safe to stop the next node now, if it is not.
     fn danger(&self) -> Option<String> {
         let (view, epoch) = (self.view(), self.shared.standings.borrow().0);
         let (disks, backups) = (self.disks(), self.shared.tally.backups.load(Relaxed));

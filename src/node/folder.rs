@@ -1,4 +1,4 @@
-//! Opens the folder of a node that starts, and says what to do if that fails.
+//! Opens the store of a starting node, and turns each failure into an error with advice.
 
 use std::path::Path;
 
@@ -10,21 +10,21 @@ use crate::log::warn;
 use crate::protocol::disks::Folder;
 use crate::protocol::types::NodeName;
 
-/// What the builder was told about the disk.
+/// The builder's disk options.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Disk {
     pub(super) is_on: bool,
     pub(super) limit: Limit,
-    /// Whether the end of the node takes all that was not synced.
+    /// For tests: whether the end of the node discards everything that was not fsynced.
     pub(super) plays_power_cuts: bool,
 }
 
 /// What the node does with the records that it finds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
-    /// It brings them to its cluster, which has other copies.
+    /// It brings the records to its cluster, which has other copies.
     Member,
-    /// It sets them aside.
+    /// It sets the records aside, and starts empty.
     Anew,
     /// It has the only copy.
     Solo,
@@ -41,7 +41,8 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// Opens the folder of that node in the directory `data`, if the node has a disk. This blocks until all files are checked.
+    /// Opens the store of `node` in the data directory, if the node has a disk. This blocks until
+    /// all files are verified.
     pub(super) fn open(
         self,
         data: &Path,
@@ -105,10 +106,11 @@ fn set_aside(store: &mut Store, node: &NodeName) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The error of a node that would start empty in `own`, beside the store `old` that it seems to have had under another name.
+/// The error for a node that would start empty in `own`, although it seems to have used the store
+/// `old` under another name.
 fn renamed(old: &Path, own: &Path) -> StartError {
     let mv = |from: &Path, to: &Path| format!("mv {} {}", for_shell(from), for_shell(to));
-    // Into a directory that exists, `mv` would move the other one.
+    // If the target exists, `mv` would move the old directory into it.
     let command = match own.exists() {
         true => format!(
             "{} && {}",
@@ -123,7 +125,7 @@ fn renamed(old: &Path, own: &Path) -> StartError {
     ))
 }
 
-/// A path as one word of a shell.
+/// Escapes a path as one shell word.
 fn for_shell(path: &Path) -> String {
     let mut word = String::new();
     for char in path.to_string_lossy().chars() {

@@ -20,7 +20,7 @@ use super::Node;
 use super::names::next_range;
 
 impl Node {
-    /// Carries out an order. An error says why no try will succeed.
+    /// Executes a transfer request. An error is permanent: no retry will succeed.
     pub(super) async fn transfer(&self, order: Order) -> Result<Reply, String> {
         match order {
             Order::Export {
@@ -108,7 +108,8 @@ impl Node {
             .await
         {
             Ok(existed) => {
-                // The import has woken it, and a million awake servers would fill this node.
+                // The import has activated the actor. Passivate it, because a million active actors
+                // would fill this node's memory.
                 self.shared.parts[part_of(key)]
                     .inbox
                     .push(ToPart::Rest(key.to_key()));
@@ -132,7 +133,8 @@ impl Node {
     }
 }
 
-/// Refuses an incomplete page to a shell that would take it for a complete one.
+/// Turns an incomplete page into an error for an older shell, which would mistake it for a complete
+/// one.
 fn checked(reply: Reply, allows_incomplete: bool) -> Result<Reply, String> {
     match &reply {
         Reply::Exported { missing, .. } if !missing.is_empty() && !allows_incomplete => {
@@ -153,7 +155,8 @@ fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, S
     Saved::of_backup(&backup.key, version, &backup.data, types)
 }
 
-/// The kind of a type by its name, or by what [`saved`] has put in its place.
+/// The kind of an actor type, from its name or from the hash that [`saved`] exports in place of an
+/// unknown name.
 fn kind_of(server: &str) -> Kind {
     let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
     let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());

@@ -1,27 +1,30 @@
-//! The disk behind the memory of one node: when it is written, and what it may forget.
+//! Durability: write-behind persistence of one node's memory. These rules decide when a checkpoint
+//! is written, and what a disk may garbage-collect.
 //!
 //! ```text
-//!   parts ── what has changed ──▶ cut ──▶ the node's folder: records, and a note
-//!                                  ▲
-//!   Disks ── orders the cuts ──────┘◀── progress, in each ping ──▶ the Disks of the other members
+//!   shards ── dirty records ──▶ checkpoint ──▶ the node's store: records, and a manifest
+//!                                   ▲
+//!   these rules ── request it ──────┘◀── progress, in each ping ──▶ the rules of the other members
 //! ```
 //!
-//! No answer waits for a disk, unless its client asks for that. Nobody reads a disk while the cluster serves. When the memories have
-//! too little, the members go on from their folders: `members/restore.rs` decides when, by the [`Roll`] of the folders.
+//! No reply waits for a disk, unless the call is durable. No disk is read while the cluster serves.
+//! When too few copies are left in memory, the members recover from their stores:
+//! `members/restore.rs` decides when, from the recovery plan ([`Roll`]).
 //!
-//! [`Disks`] owns the rules, and calls them in order. The membership drives it, or the driver of a node that serves alone.
+//! [`Disks`] owns the rules, and calls them in order. It is driven by the membership, or by the
+//! driver of a solo node.
 //!
 //! | question | file |
 //! | --- | --- |
-//! | What does a folder say of itself? | `note` |
-//! | When is the disk written, and when is it given up? | `cuts` |
-//! | How does a node learn that the other disks have caught up? | `rounds` |
-//! | When may a disk forget a record, and a memory a deleted server? | `settling` |
-//! | When may old files go? | `rewrite` |
-//! | When is an answer on disk? | `sure` |
-//! | When do all members stop together? | `stop` |
-//! | When have their last casts arrived? | `waves` |
-//! | Whose records count, who is missing, and is something lost? | `roll` |
+//! | What does the manifest of a store contain? | `note.rs` |
+//! | When is a checkpoint written, and when is a disk given up? | `cuts.rs` |
+//! | How does a node learn that the other disks have caught up? | `rounds.rs` |
+//! | When may a disk drop a record, and a shard a tombstone? | `settling.rs` |
+//! | When may a compaction delete the old files? | `rewrite.rs` |
+//! | When is a reply durable? | `sure.rs` |
+//! | When does a stop become a full shutdown? | `stop.rs` |
+//! | When are the last casts drained? | `waves.rs` |
+//! | Which stores are restored, who is missing, and is data lost? | `roll.rs` |
 
 mod cuts;
 mod interface;
@@ -55,27 +58,29 @@ pub use rewrite::Rewrite;
 pub use roll::{Absence, Roll};
 pub use waves::{CHAIN_MAX, Step, Waves};
 
-/// The longest time between two calls of [`Disks::drive`] on a node with a folder.
+/// The tick interval: the longest time between two calls of [`Disks::drive`] on a node with a
+/// store.
 pub const PACE: Millis = Millis(200);
 
-/// What one node knows of its own disk, and of those of the other members.
+/// One node's durability state: that of its own disk, and what it has heard of the other members'
+/// disks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Disks {
-    /// None if this node has no folder.
+    /// None if this node has no store.
     cuts: Option<Cuts>,
     rounds: Rounds,
     settling: Settling,
     sure: Sure,
     stop: Stop,
-    /// Whether the last view waited for folders.
+    /// Whether the last installed view waits for stores.
     waited: bool,
-    /// The view that went on from disks, until all disks know of it.
+    /// The epoch of the view that recovered from the stores, until all disks have recorded it.
     unknown: Option<Epoch>,
     planted: Planted,
 }
 
 impl Disks {
-    /// The disks of a node that is in no cluster yet.
+    /// The state of a node that is in no cluster yet.
     pub fn new(folder: Option<Folder>, planted: Planted) -> Self {
         Self {
             cuts: folder.map(Cuts::new),
@@ -89,7 +94,8 @@ impl Disks {
         }
     }
 
-    /// Takes a view that the node `me` has installed. The effects must reach the parts before the view does.
+    /// Handles a view that the node `me` has installed. The effects must reach the shards before
+    /// the view does.
     pub fn install(&mut self, now: Millis, me: &NodeId, view: &View, out: &mut Vec<Effect>) {
         let waited = std::mem::replace(&mut self.waited, view.waits());
         let restored = view.restored().filter(|_| waited && !view.waits());
@@ -109,17 +115,18 @@ impl Disks {
         }
     }
 
-    /// Notes that all copies of the installed view are in place, in memory.
+    /// Records that the barrier of the installed view is complete: all copies are in place, in
+    /// memory.
     pub fn on_synced(&mut self) {
         self.settling.on_synced(self.cuts.as_mut());
     }
 
-    /// Notes that this process has not run for that time.
+    /// Records that this process was paused for that long.
     pub fn on_pause(&mut self, pause: Millis) {
         self.cuts.iter_mut().for_each(|cuts| cuts.on_pause(pause));
     }
 
-    /// Takes what a member has said in a ping of the installed view.
+    /// Handles the progress that a member has sent in a ping of the installed view.
     pub fn hear(&mut self, now: Millis, from: &NodeId, progress: Progress) {
         if self.rounds.hear(now, from, progress)
             && let Some(cuts) = &mut self.cuts
@@ -128,14 +135,15 @@ impl Disks {
         }
     }
 
-    /// Has the next cuts note these possible losses, if the folder follows the memory of this life.
+    /// Records these possible losses in later manifests, if this incarnation is writing
+    /// checkpoints.
     pub fn note_losses(&mut self, losses: &[Loss]) {
         if let Some(cuts) = self.cuts.as_mut().filter(|it| it.is_attached()) {
             losses.clone_into(&mut cuts.note_mut().losses);
         }
     }
 
-    /// Takes an input of the driver.
+    /// Handles an input from the driver.
     pub fn handle(&mut self, now: Millis, input: Input) {
         match (input, &mut self.cuts) {
             (Input::Read(found), Some(cuts)) => cuts.on_read(found),
@@ -154,7 +162,8 @@ impl Disks {
         }
     }
 
-    /// Lets the rules act that wait for a condition. Returns the members that must hear of this node's progress at once.
+    /// Runs the rules that wait for a condition. Returns the members that must get this node's
+    /// progress at once.
     pub fn drive(&mut self, now: Millis, view: &View, out: &mut Vec<Effect>) -> Vec<NodeId> {
         let (rounds, planted) = (&mut self.rounds, self.planted);
         if let Some(cuts) = &mut self.cuts {
@@ -182,24 +191,26 @@ impl Disks {
         self.rounds.take_untold(own)
     }
 
-    /// What a ping tells a member. None if no member has a folder.
+    /// The progress to put into a ping to that member. None if no member has a store.
     pub fn progress_for(&mut self, now: Millis, to: &NodeId) -> Option<Progress> {
         let own = self.is_on().then(|| self.own_progress(now))?;
         Some(self.rounds.progress_for(to, own))
     }
 
-    /// Hurries a cut that has all that the memory has now. Returns its number, unless the disk takes no cut.
+    /// Expedites a checkpoint that covers everything now in memory. Returns its number, or None if
+    /// the disk takes no checkpoints.
     pub fn flush(&mut self) -> Option<u64> {
         let cuts = self.cuts.as_mut().filter(|_| !self.waited)?;
         (cuts.is_attached() && !cuts.is_given_up()).then(|| cuts.hurry())
     }
 
-    /// Whether the cut of that number is on disk.
+    /// Whether the checkpoint of that number is durable.
     pub fn has_written(&self, cut: u64) -> bool {
         self.cuts.as_ref().is_some_and(|cuts| cuts.has_written(cut))
     }
 
-    /// Keeps the folder for the next life of this node. Its memory is gone, so nothing is written until it is a member again.
+    /// Returns the state for this node's next incarnation, which keeps the store. The memory is
+    /// gone, so nothing is written until the node is a member again.
     #[must_use]
     pub fn next_life(&mut self, out: &mut Vec<Effect>) -> Self {
         self.sure.fail(out);
@@ -217,28 +228,31 @@ impl Disks {
     }
 }
 
-// What drivers and other rules ask.
+// Queries for drivers and other rules.
 impl Disks {
-    /// What this node's folder has.
+    /// The summary of this node's store.
     pub fn folder(&self) -> Option<&Folder> {
         self.cuts.as_ref().map(Cuts::folder)
     }
 
-    /// Whether this node must not answer yet: the view waits for folders, or the disks do not know that it has gone on from them.
+    /// Whether this node must not answer calls yet: the view waits for stores, or the disks have
+    /// not yet recorded the recovery from them.
     ///
-    /// After the next power cut, the cluster jumps beyond the epochs that the disks know. A version that a client has seen must not
-    /// have a later one. If all disks are given up, the cluster answers all the same, and only the clock sees to that.
+    /// After the next power loss, the cluster jumps beyond the epochs that the disks have recorded.
+    /// No version that a client has seen may have a later epoch than that. If all disks are given
+    /// up, the cluster answers anyway, and only the clock ensures it.
     pub fn holds_answers(&self) -> bool {
         self.waited || self.unknown.is_some()
     }
 
-    /// Whether all members are about to stop, so that no view must change.
+    /// Whether a full shutdown is under way, so that the view must not change.
     pub fn stops_all(&self) -> bool {
         self.stop.is_ordered()
     }
 
-    /// Whether the disks have all copies of the installed `view`, so that a newcomer may replace its store. None while that is to come.
-    /// It never comes if too many disks are given up.
+    /// Whether the disks have all copies of the installed `view`, so that a newcomer may replace
+    /// its store. None while that is pending. False if too many disks are given up, so that it
+    /// never happens.
     pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
         let own = self.attached_progress(now);
         let (given_up, working): (Vec<&Progress>, _) = self
@@ -253,7 +267,8 @@ impl Disks {
         (self.waited || working.iter().all(|it| it.base == view.epoch)).then_some(true)
     }
 
-    /// How far the disks of the members are, that of the node `me` included. Empty if no member has a folder.
+    /// The status of each member's disk, including that of the node `me`. Empty if no member has a
+    /// store.
     pub fn standings(&self, now: Millis, me: &NodeId, epoch: Epoch) -> Vec<Standing> {
         let own = (me, self.attached_progress(now).map(|it| (it, now)));
         let all = self.rounds.members().chain([own]);
@@ -276,14 +291,14 @@ impl Disks {
         self.cuts.is_some() || self.rounds.disks().next().is_some()
     }
 
-    /// Whether all disks of the view that are not given up are that far.
+    /// Whether the condition holds for all disks of the view that are not given up.
     fn all(&self, now: Millis, is_far: impl Fn(&Progress) -> bool) -> bool {
         let own = self.cuts.as_ref().map(|_| self.own_progress(now));
         let mut all = self.rounds.disks().chain(&own);
         all.all(|it| it.is_given_up || is_far(it))
     }
 
-    /// The progress of this node's disk, if that follows the memory of this life.
+    /// The progress of this node's disk, if this incarnation is writing checkpoints.
     fn attached_progress(&self, now: Millis) -> Option<Progress> {
         let is_attached = self.cuts.as_ref().is_some_and(Cuts::is_attached);
         is_attached.then(|| self.own_progress(now))

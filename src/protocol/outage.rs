@@ -1,10 +1,11 @@
-//! An *outage*: more members with disks are missing than the backups cover, and a majority goes on. The view carries it, so every
-//! member knows it, and the notes on the disks repeat it.
+//! An *outage*: more members with disks are missing than the backups cover, and a majority
+//! continues. The view carries the outage, so every member knows it, and the manifests persist it.
 //!
 //! ```text
-//!   open ──▶ all missing stores are back ─────────────────────────────────────▶ ends, nothing is lost
-//!        ──▶ some are back, and the backups cover the others ──▶ a minute ────▶ ends, as a cold start does without one store
-//!        ──▶ an operator, or the option of one, gives the missing stores up ──▶ ends as a possible loss
+//!   open ─▶ all missing stores are back ─────────────────────────────▶ ends, nothing is lost
+//!        ─▶ some are back, backups cover the others ─▶ a minute ─────▶ ends, as a cold start
+//!                                                                      does without one store
+//!        ─▶ an operator or an option gives the missing stores up ────▶ ends as a possible loss
 //! ```
 //!
 //! This file has the data. `members/outages.rs` opens and ends an outage, `engine/proof.rs` decides which keys wait meanwhile, and
@@ -15,13 +16,14 @@ use serde::{Deserialize, Serialize};
 use super::site::Site;
 use super::types::{Epoch, FolderId, NodeId};
 
-/// The most open outages. For a further one, the whole cluster waits.
+/// The maximum number of open outages. For a further one, the whole cluster waits.
 pub(super) const OUTAGES_MAX: usize = 4;
 
-/// The most rankings of an outage. If there were more since the last complete barrier, the whole cluster waits.
+/// The maximum number of rankings in an outage. If there were more since the last complete barrier,
+/// the whole cluster waits.
 pub(super) const RANKINGS_MAX: usize = 8;
 
-/// A possible loss: the epoch in which it was found, and the members whose data may be missing.
+/// A possible loss: the epoch in which it was detected, and the members whose data may be missing.
 pub type Loss = (Epoch, Vec<NodeId>);
 
 /// The members that are missing, and what is needed to find the keys that may have their latest version only there.
@@ -29,15 +31,15 @@ pub type Loss = (Epoch, Vec<NodeId>);
 pub struct Outage {
     /// The first view without the missing members.
     pub since: Epoch,
-    /// The last view before it whose barrier was complete.
+    /// The last earlier view whose barrier was complete.
     pub base: Epoch,
-    /// The rankings from that view on, as far as they have more missing members than backups.
+    /// The rankings from the base on in which more members are missing than there are backups.
     pub rankings: Vec<Ranking>,
-    /// The members that have vanished since that view.
+    /// The members that have vanished since the base.
     pub absent: Vec<Absent>,
 }
 
-/// The part of a view that decides where copies are.
+/// The fields of a view that determine the placement of copies.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Ranking {
     /// How many backups each actor had.
@@ -53,13 +55,14 @@ pub struct Absent {
     pub life: NodeId,
     /// Its store.
     pub folder: Option<FolderId>,
-    /// The store is up to date only if its note has at least so many changes.
+    /// The store is up to date only if the change counter in its manifest is at least this.
     pub changes: u64,
     /// The store still has its records unless it was replaced after this epoch.
     pub until: Epoch,
-    /// Whether an operator has said that the store will not come back.
+    /// Whether an operator has declared that the store will not come back.
     pub is_forgotten: bool,
-    /// The incarnation that has brought the store back. This counts only while it is a member: its records may have no other copy.
+    /// The incarnation that has brought the store back. This holds only while it is a member: its
+    /// records may have no other copy.
     pub back: Option<NodeId>,
     /// Whether the store that came back has all copies of the [`Outage::base`]. If not, it cannot stand in for another one.
     pub has_all: bool,

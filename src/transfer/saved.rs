@@ -1,4 +1,4 @@
-//! An actor outside of its cluster, and how a backup becomes one.
+//! An exported actor, and how it is decoded from a backup.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::protocol::blob::Blob;
 use crate::protocol::snapshot::{self, Snapshot};
 use crate::protocol::types::{Key, Kind};
 
-/// One server, outside of its cluster.
+/// One exported actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Saved {
     /// The name of its type. If no member hosts the type, this is `#` and the hash of that name.
     pub server: String,
     /// Its key.
     pub key: String,
-    /// The version that it had. An import does not read this.
+    /// The version that it had. An import ignores this.
     pub version: Version,
     /// Its state and timers.
     pub content: Content,
@@ -30,7 +30,7 @@ pub struct Content {
     pub state_version: u32,
     /// The state, in MessagePack.
     pub state: Blob,
-    /// The next one first.
+    /// Sorted by due time.
     pub timers: Vec<SavedTimer>,
 }
 
@@ -41,7 +41,7 @@ pub struct SavedTimer {
     pub name: String,
     /// The time when the timer fires next, in milliseconds since 1970.
     pub due_ms: u64,
-    /// The time between two rounds. 0 if it rings once.
+    /// The interval of a repeating timer. 0 if it fires once.
     pub every_ms: u64,
     /// Its call, in MessagePack.
     pub call: Blob,
@@ -71,7 +71,7 @@ impl Saved {
 }
 
 impl Content {
-    /// Decodes the backup of a server that has a state.
+    /// Decodes the backup of an actor that has a state.
     pub(crate) fn of_backup(backup: &[u8]) -> Result<Self, String> {
         let Snapshot { content, named, .. } = Snapshot::decode(backup)?;
         let (unnamed, state) = match content {
@@ -95,7 +95,7 @@ impl Content {
         })
     }
 
-    /// About how many bytes it has.
+    /// The approximate size in bytes.
     pub fn weight(&self) -> usize {
         let of_timers = self
             .timers

@@ -1,7 +1,8 @@
-//! Merges the stores of stopped nodes into one export. It only reads files.
+//! Offline export: merges the stores of stopped nodes into one export. It only reads files.
 //!
 //! ```text
-//!   first pass:   each store ─▶ its last entry of each key ─▶ the newest copy of all stores, by generation and version
+//!   first pass:   each store ─▶ its last entry of each key ─▶ the newest copy of all stores,
+//!                                                             by generation and version
 //!   second pass:  each store ─▶ the entries that have won ─▶ the caller
 //! ```
 //! A removal says that a record has moved to another node, so it cancels entries of its own store only. A deletion is a tombstone, which
@@ -94,7 +95,8 @@ impl Merge {
         stores.filter(move |it| it.records > 0 && Some(it.note.purged) < horizon)
     }
 
-    /// The names of the last members, and of those that an outage waits for, of which no current, undamaged store is here.
+    /// The names of the members that have no current, undamaged store here. This covers the latest
+    /// members, and those that an outage waits for.
     pub fn absent(&self) -> BTreeSet<String> {
         let latest = self.latest();
         let is_here = |seat: &&Seat| {

@@ -1,4 +1,4 @@
-//! Two of five nodes are cut off, as a user of the library sees it.
+//! An outage, as a user of the library sees it: a partition isolates two of five nodes.
 
 use futures_util::StreamExt;
 use statekeeper::Outcome;

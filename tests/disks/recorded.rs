@@ -1,13 +1,15 @@
-//! The format on disk is a promise: the folders in `tests/folders` open in every later release.
+//! The on-disk format is backward compatible: the stores in `tests/folders` open in every later
+//! release.
 //!
 //! ```text
-//!   tests/folders/1/cluster/node0.disk …     format 1: the folders of a cluster of three
+//!   tests/folders/1/cluster/node0.disk …     format 1: the stores of a cluster of three
 //!   tests/folders/1/solo/solo.disk           and that of a solo node
 //!   tests/folders/1-checksums                the same format, with a checksum for each entry
 //! ```
-//! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If this test fails, the product is wrong.
-//! Each set has a deleted server, timers, several files, and one torn end. The cluster also has records that were removed since they
-//! moved to another node.
+//! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
+//! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
+//! one torn tail. The cluster also has records that were removed because they moved to another
+//! node.
 //!
 //! The release that raises the format records a further set beside the others, and commits it:
 //!
@@ -34,10 +36,10 @@ const PLAYERS: u64 = 12;
 /// The player that was deleted.
 const DELETED: u64 = 5;
 
-/// When the timer is due that stays, since 1970. This is in the year 2286.
+/// The due time of the timer that never fires, since 1970. This is in the year 2286.
 const FAR: Duration = Duration::from_secs(10_000_000_000);
 
-/// The server type of all recorded folders.
+/// The actor type of all recorded stores.
 struct Player;
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -97,7 +99,7 @@ fn folders() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/folders")
 }
 
-/// The folders of that kind, of each format.
+/// The recorded sets of that kind, one for each format.
 fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
     let formats = fs::read_dir(folders())?.flatten();
     let sets: Vec<PathBuf> = formats.map(|format| format.path().join(kind)).collect();
@@ -105,7 +107,7 @@ fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
     Ok(sets)
 }
 
-/// Copies all folders in `from`, without their locks.
+/// Copies all stores in `from`, without their lock files.
 fn copy(from: &Path, to: &Path) -> Res {
     for file in files_in(from) {
         let name = file.strip_prefix(from)?;
@@ -119,7 +121,7 @@ fn copy(from: &Path, to: &Path) -> Res {
     Ok(())
 }
 
-/// Copies the folders in `from` into the data directory of a cluster, before its first node starts.
+/// Copies the stores in `from` into the data directory of a cluster, before its first node starts.
 pub(super) fn bring(from: &Path, config: &Config) {
     let data = config.data.as_deref().expect("a data directory");
     if !data.exists() {
@@ -127,7 +129,7 @@ pub(super) fn bring(from: &Path, config: &Config) {
     }
 }
 
-/// The format that the folders in a data directory name.
+/// The format number of the stores in a data directory.
 fn format_of(data: &Path) -> Res<String> {
     let bytes = fs::read(records_in(data).pop().ok_or("no records")?)?;
     let text = String::from_utf8_lossy(&bytes);
@@ -136,7 +138,7 @@ fn format_of(data: &Path) -> Res<String> {
     Ok(format.ok_or("no title")?.to_owned())
 }
 
-/// Checks each server of a recorded set.
+/// Checks each actor of a recorded set.
 async fn check(node: &Node) -> Res {
     let state = |points, items: &[&str]| State {
         points,
@@ -173,7 +175,7 @@ async fn the_recorded_folders_of_a_cluster_open_in_each_format() -> Res {
         let cluster = cluster.await?;
         assert_eq!(cluster.node(0).view().possible_loss, []);
         check(&cluster.node(0)).await?;
-        // Now the folders have files of this release beside the old ones.
+        // Now the stores have files of this release beside the old ones.
         stop_all(&cluster).await?;
         cluster.power_on().await?;
         check(&cluster.node(1)).await?;
@@ -254,7 +256,7 @@ async fn first_run(node: &Node) -> Res {
     Ok(())
 }
 
-/// Returns when the timer is due that must ring in the test.
+/// Returns the due time of the timer that must fire in the test.
 async fn second_run(node: &Node) -> Res<SystemTime> {
     for number in (0..PLAYERS).step_by(2) {
         let give = |to| Call::Give(100, "shield".to_owned(), to);
@@ -277,9 +279,9 @@ async fn stop_all(cluster: &Cluster) -> Res {
     Ok(())
 }
 
-/// Cuts off the end of the last frame, which has no records and says that the store was closed.
+/// Truncates the last frame, which is empty and marks the clean close.
 fn tear(folder: &Path) -> Res {
-    // This file says that the frame is durable, which would make the cut a damage.
+    // This file declares the frame durable, which would turn the truncation into damage.
     fs::remove_file(folder.join("records/newest"))?;
     let last = records_in(folder).pop().ok_or("no records")?;
     let file = OpenOptions::new().write(true).open(last)?;

@@ -1,4 +1,4 @@
-//! Large states, and the limit of a folder.
+//! Large states, and the size limit of a store.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::support::PATIENCE;
 
-/// The least that `disk_max` takes.
+/// The smallest value that `disk_max` accepts.
 const LIMIT: u64 = 1 << 20;
 
 /// Holds bytes.
@@ -95,7 +95,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
     let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
     let (cluster, data) = three_with_data(builder).await?;
     let node = cluster.node(0);
-    // No change brings these into the new files: the rewrites must.
+    // These actors never change again, so only compaction can bring them into the new files.
     add_to_all::<Counter>(&node, 1, 1).await?;
     // Each disk gets several times its limit.
     for round in 0..ROUNDS {

@@ -1,4 +1,4 @@
-//! A node that serves alone, and has a disk.
+//! A solo node with a disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ async fn run(name: &str, data: &Path, total: u64) -> Res {
     Ok(node.leave().await?)
 }
 
-/// Why a node does not start. Its records are as before.
+/// Returns why a node does not start, and checks that its records are unchanged.
 async fn refused(name: &str, data: &Path) -> String {
     let records = || -> Vec<(Option<Vec<u8>>, PathBuf)> {
         let files = records_in(data).into_iter();

@@ -1,4 +1,4 @@
-//! Planned stops: of all nodes at once, and of one after the other.
+//! Graceful shutdowns: of all nodes at once, and of one after the other.
 
 use std::time::{Duration, Instant};
 
@@ -70,7 +70,7 @@ async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
 async fn a_chain_of_casts_arrives_before_all_nodes_stop() -> Res {
     const CASTS: u64 = 16;
     let cluster = Cluster::start(3, with_disk).await?;
-    // On a busy machine a stop may take so long that the nodes wait for no cast any more.
+    // On a busy machine a shutdown may take so long that the drain times out.
     for first in ["a", "b", "c", "d", "e"] {
         let server = server::<Counter>(&cluster.node(0), first);
         server.call(|to| Call::Relay(CASTS, to)).await?;

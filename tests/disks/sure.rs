@@ -1,4 +1,4 @@
-//! Answers that wait for the disks.
+//! Durable calls, whose replies wait for fsync.
 
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,7 @@ async fn sure_answers_that_wait_together_share_their_syncs() -> Res {
     let node = cluster.node(0);
     let one = async |key: u64| add(&server::<Counter>(&node, &key.to_string()).sure(), 1).await;
     let (mut in_a_row, mut together) = (Duration::MAX, Duration::MAX);
-    // In turns, so that a busy machine slows both.
+    // Alternate the two, so that a busy machine slows both.
     for _ in 0..3 {
         let begun = Instant::now();
         for key in 0..SERVERS {

@@ -1,4 +1,4 @@
-//! Server types that stay off the disk, and types that a later release does not register.
+//! Actor types that are not persisted, and types that a later release does not register.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ use crate::support::sandbox::Sandbox;
 /// A key that a search in the files can find.
 const SECRET: &str = "a name that no disk has";
 
-/// Says which release of a program the nodes run at their next start.
+/// Selects which release of an application the nodes run at their next start.
 #[derive(Clone, Default)]
 struct Release(Arc<AtomicBool>);
 
 impl Release {
-    /// Starts three nodes. `builder` hears whether it builds the next release.
+    /// Starts three nodes. The flag tells `builder` whether it builds the next release.
     async fn three(
         &self,
         builder: fn(NodeBuilder, bool) -> NodeBuilder,
@@ -105,7 +105,7 @@ async fn a_type_that_the_next_release_takes_off_the_disk_does_not_come_back() ->
     add_to_all::<Cache>(&cluster.node(0), 5, 5).await?;
     until("the old records are gone", async || !has_secret(&data)).await;
 
-    // The way back must not bring the old states either.
+    // A rollback must not bring the old states back either.
     release.switch(&cluster, false).await?;
     add_to_all::<CacheOnDisk>(&cluster.node(0), 0, 0).await
 }
@@ -123,7 +123,7 @@ async fn a_type_that_nobody_registers_is_kept_and_exported_under_its_name() -> R
     release.switch(&cluster, true).await?;
     let bob = cluster.node(0).server::<Account>("bob");
     assert_eq!(add(&bob, 1).await, Err(CallError::NotHosted));
-    // This node begins with an empty folder, and gets its copies from the others.
+    // This node starts with an empty store, and gets its copies from the others.
     cluster.restart(1).await?;
     release.switch(&cluster, true).await?;
 

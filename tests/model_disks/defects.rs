@@ -1,4 +1,4 @@
-//! Plants defects in the rules of the disks. The model must find each of them.
+//! Mutation tests: plants defects in the durability rules. The model must find each of them.
 
 use statekeeper::protocol::defect::Defect;
 
@@ -9,7 +9,7 @@ use super::world::Step::{
 };
 use super::*;
 
-/// At `TEST_DEPTH=quick` the scene need not be among the first states.
+/// At `TEST_DEPTH=quick` the counterexample need not be among the first states.
 fn assert_caught(defect: Defect, config: Config, expected: Wrong) {
     let planted = Config {
         planted: defect.into(),

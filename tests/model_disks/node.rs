@@ -1,4 +1,4 @@
-//! One node: the shipped [`Disks`], and a memory and a disk that have room for one server.
+//! One node: the shipped [`Disks`], with a memory and a disk that hold one actor.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{
@@ -7,25 +7,25 @@ use statekeeper::protocol::disks::{
 use statekeeper::protocol::types::{Epoch, FolderId, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 
-/// A node, by its place in the alphabet.
+/// The index of a node: 0 for a, and so on.
 pub(super) type Place = usize;
 
 pub(super) const NODES: usize = 3;
 
 pub(super) const NAMES: [&str; NODES] = ["a", "b", "c"];
 
-/// After this time a regular cut is due.
+/// After this time a regular checkpoint is due.
 const DUE: Millis = Millis(1_000);
 
 /// A copy of x. The greater one has the later version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Version {
     Old = 1,
-    /// x after its change. If the change deletes x, this is the blank.
+    /// x after its change. If the change deletes x, this is the tombstone.
     New = 2,
 }
 
-/// What outlasts a process.
+/// The persistent state of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     pub(super) id: FolderId,
@@ -43,17 +43,17 @@ pub(super) struct Clear {
     pub(super) sets_aside: bool,
 }
 
-/// How far the disk is with a record that the memory has dropped.
+/// The disk's progress in removing a record that was dropped from memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Removal {
     None,
-    /// No cut has begun since the drop.
+    /// No checkpoint has begun since the drop.
     Dropped,
-    /// The record was dropped before the cut of that number.
+    /// The record was dropped before the checkpoint of that number.
     Held(u64),
 }
 
-/// A node that runs.
+/// A running node.
 #[derive(Clone, Debug)]
 pub(super) struct Process {
     pub(super) me: Member,
@@ -61,10 +61,10 @@ pub(super) struct Process {
     /// Each node has a clock of its own, which moves only when its disk is written or given up.
     now: Millis,
     pub(super) x: Option<Version>,
-    /// The version that the next cut writes. It stays if the memory drops x.
+    /// The version that the next checkpoint writes. It stays if x is dropped from memory.
     pub(super) unwritten: Option<Version>,
     pub(super) removal: Removal,
-    /// What the node has read for a view that waits.
+    /// The version that the node has read from its store, for a view that waits.
     pub(super) stock: Option<Version>,
     /// The version that the node has read from its previous stores.
     pub(super) previous_stock: Option<Version>,
@@ -72,20 +72,20 @@ pub(super) struct Process {
     pub(super) is_full: bool,
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
-    /// What each node has told this one last in the installed view.
+    /// The latest progress received from each node in the installed view.
     pub(super) heard: [Progress; NODES],
-    /// This node's latest round in that view.
+    /// This node's latest sync round in that view.
     pub(super) asks: u64,
-    /// The cut after which this node began its last round.
+    /// The checkpoint after which this node began its last sync round.
     pub(super) asked_after: u64,
-    /// While a sure answer waits: whether a cut was written since.
+    /// While a durable reply waits: whether a checkpoint was written since.
     pub(super) sure: Option<bool>,
-    /// Whether [`Effect::Sure`] has just said that the answer is on disk.
+    /// Whether [`Effect::Sure`] has just reported the reply as durable.
     pub(super) is_sure: bool,
 }
 
 impl Disk {
-    /// An empty folder. Its id tells whose it is.
+    /// An empty store. Its id encodes its node.
     pub(super) fn empty(place: Place, lost_before: u64) -> Self {
         Self {
             id: FolderId(place as u64 + NODES as u64 * lost_before),
@@ -198,8 +198,9 @@ impl Process {
         self.disks.hear(self.now, &from.id, progress);
     }
 
-    /// Lets the rules act, and returns whether they have news for other members. A cut that they order fails, and only
-    /// [`Self::write`] makes up for it. So the disk is behind for as long as the search likes.
+    /// Runs the rules, and returns whether they have updates for other members. A checkpoint that
+    /// they request fails, and only [`Self::write`] makes up for it. So the disk may lag
+    /// arbitrarily.
     pub(super) fn drive(&mut self, disk: &mut Disk, view: &View) -> bool {
         let mut effects = Vec::new();
         let untold = self.disks.drive(self.now, view, &mut effects);
@@ -207,7 +208,8 @@ impl Process {
         !untold.is_empty()
     }
 
-    /// Replaces the store if that is ordered, or else writes one cut. `has_others`: whether the cut has records of other servers.
+    /// Replaces the store if that is pending, or else writes one checkpoint. `has_others`: the
+    /// checkpoint has records of other actors.
     pub(super) fn write(&mut self, disk: &mut Disk, view: &View, has_others: bool) {
         self.is_full = false;
         if self.to_clear.is_some() {
@@ -230,7 +232,7 @@ impl Process {
         self.sure = self.sure.map(|_| true);
     }
 
-    /// Lets cuts fail until the disk is given up.
+    /// Lets checkpoints fail until the disk is given up.
     pub(super) fn fill(&mut self, disk: &mut Disk, view: &View, hangs: bool) {
         (self.is_full, disk.has_refused) = (true, !hangs);
         for time in [DUE, GIVEN_UP_AFTER] {
@@ -239,7 +241,7 @@ impl Process {
         }
     }
 
-    /// Reads the folder for a view that waits. The cut that is still to come before that fails.
+    /// Reads the store for a view that waits. The checkpoint that is still due before that fails.
     pub(super) fn finish_reading(&mut self, disk: &mut Disk, view: &View) {
         while self.folder().is_read.is_none() {
             self.now = self.now + DUE;
@@ -252,7 +254,7 @@ impl Process {
         self.disks.have_all(self.now, view)
     }
 
-    /// Whether the next cut removes x from the disk.
+    /// Whether the next checkpoint removes x from the disk.
     pub(super) fn is_released(&self, view: &View) -> bool {
         let next = || cut_of(&mut self.disks.clone(), self.now + DUE, view);
         match self.removal {
@@ -279,7 +281,8 @@ impl Process {
         self.progress_for(&me).asks
     }
 
-    /// Does what `engine/slots/changes.rs` does for one slot. Returns whether the cut has records.
+    /// Does what `engine/slots/changes.rs` does for one slot. Returns whether the checkpoint has
+    /// records.
     fn copy(&mut self, disk: &mut Disk, cut: &Cut) -> bool {
         let unwritten = self.unwritten.take();
         disk.x = unwritten.or(disk.x);
@@ -342,7 +345,7 @@ impl Process {
     }
 }
 
-/// The cut that the rules order at that time. They have done all else before.
+/// The checkpoint that the rules request at that time. They have no other effects left by then.
 fn cut_of(disks: &mut Disks, now: Millis, view: &View) -> Option<Box<Cut>> {
     let mut effects = Vec::new();
     disks.drive(now, view, &mut effects);

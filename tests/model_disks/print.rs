@@ -1,8 +1,10 @@
-//! Gives worlds that mean the same the same fingerprint. Epochs and lives count by their order, and counters by how far they are apart.
+//! State fingerprints, for deduplicating equivalent worlds. Epochs and incarnations are reduced to
+//! their order, and counters to their differences.
 //!
-//! `Disks` has counters that only grow, and its fields are private. So the fingerprint has what `Disks` shows: its next note, its
-//! pings, and its next cut. If two worlds differ in anything else, the search follows only the first. It may then miss a scene, but
-//! each scene that it finds is one of the shipped code.
+//! `Disks` has counters that only grow, and its fields are private. So the fingerprint covers what
+//! `Disks` exposes: its next manifest, its pings, and its next checkpoint. If two worlds differ
+//! only in something else, the search follows just the first. It may then miss a scenario, but each
+//! one that it finds is real in the shipped code.
 
 use std::rc::Rc;
 
@@ -172,7 +174,7 @@ fn number(version: Option<Version>) -> u8 {
     version.map_or(0, |version| version as u8)
 }
 
-/// Adds for each number and each bound how many of the numbers are less.
+/// Appends the rank of each number and each bound: how many distinct numbers are less.
 fn add_ranks(numbers: &[u64], bounds: &[u64], bytes: &mut Vec<u8>) {
     let mut sorted = Vec::with_capacity(16);
     for number in numbers {

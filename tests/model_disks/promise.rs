@@ -1,19 +1,19 @@
-//! What clients have seen of x, and what they may see next.
+//! The specification: what clients have seen of x, and what they may see next.
 
 use statekeeper::protocol::types::Epoch;
 
 use super::node::Version;
 
-/// A promise that is broken.
+/// A broken promise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wrong {
-    /// A state came back that was superseded or deleted, and no loss was told.
+    /// A state came back that was superseded or deleted, and no loss was reported.
     CameBack,
-    /// A state is missing that was on the disks, and no loss was told.
+    /// A durable state is missing, and no loss was reported.
     LostInSilence,
-    /// A state is missing, although all folders are there.
+    /// A state is missing, although all stores are present.
     LostNeedlessly,
-    /// The cluster goes on after a loss without the latest version that its stores have.
+    /// The cluster continues after a loss without the latest version that its stores have.
     LeftOut,
     /// A node has deleted a previous store before the disks had all copies.
     DeletedEarly,
@@ -21,7 +21,7 @@ pub(super) enum Wrong {
     FalseAlarm,
     /// The next change would get a version that is not above those that clients have seen.
     VersionRepeats,
-    /// The nodes that are left cannot come to serve any more, although nothing else fails.
+    /// The remaining nodes can never serve again, although nothing else fails.
     Stuck,
 }
 
@@ -39,17 +39,18 @@ fn only(seen: Seen) -> Choice {
 pub(super) struct Promise {
     /// What clients have seen last.
     pub(super) last: Seen,
-    /// What the cluster may bring back from its folders without telling of a loss.
+    /// What the cluster may restore from its stores without reporting a loss.
     may_return: Choice,
-    /// What it may bring back if all folders are there.
+    /// What it may restore if all stores are present.
     may_return_from_all: Choice,
     /// The epoch in which x has changed, or 0.
     pub(super) changed_in: Epoch,
-    /// Whether the cluster has gone on from its folders since clients saw x.
+    /// Whether the cluster has recovered from its stores since clients saw x.
     pub(super) is_restored: bool,
-    /// Whether it has told of a possible loss since then.
+    /// Whether it has reported a possible loss since then.
     pub(super) is_told: bool,
-    /// Whether a folder was lost or replaced, the cluster has ceased to wait for one, or an operator has let an outdated one count.
+    /// Whether a store was lost or replaced, the cluster has stopped waiting for one, or an
+    /// operator has allowed an outdated one.
     pub(super) lacks_folder: bool,
 }
 
@@ -97,18 +98,18 @@ impl Promise {
         Ok(())
     }
 
-    /// From now on the last state has to stand the loss of folders.
+    /// From now on the last state must survive the loss of stores.
     pub(super) fn secure(&mut self) {
         self.may_return = only(self.last);
         self.secure_with_all_folders();
     }
 
-    /// From now on the last state has to come back if all folders do.
+    /// From now on the last state must come back if all stores do.
     pub(super) fn secure_with_all_folders(&mut self) {
         self.may_return_from_all = only(self.last);
     }
 
-    /// All of this but its epoch, as small numbers.
+    /// All fields except the epoch, as bytes for the fingerprint.
     pub(super) fn words(&self) -> [u8; 6] {
         [
             only(self.last),

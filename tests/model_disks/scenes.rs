@@ -1,4 +1,5 @@
-//! Searches on from moments that are too deep for a search from the start.
+//! Searches that start from scripted openings, which are too deep for a search from the initial
+//! state.
 
 use super::world::Mishap::{FillDisk, Kill, LoseFolder, PowerCut};
 use super::world::Step::{
@@ -9,13 +10,14 @@ use super::*;
 
 const B_AND_C: Places = ALL & !bit(0);
 
-/// Looks at the states that are nearest to the opening.
+/// Explores the states that are nearest to the opening.
 fn check_scene(config: Config) {
     let states_max = at_depth(FIRST / 2, 15 * FIRST, 200 * FIRST);
     assert_holds(&config, Order::BreadthFirst, states_max);
 }
 
-/// x moves to c and away again, while the disk of c is full. The others die, c reads its folder, and then a cut writes x.
+/// x moves to c and away again, while the disk of c is full. The others die, c reads its store, and
+/// then a checkpoint writes x.
 #[test]
 fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
     let opening = &[
@@ -42,7 +44,8 @@ fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
     });
 }
 
-/// x has moved away from c, whose next cut removes it. The others die, c reads its folder, and then that cut is written.
+/// x has moved away from c, whose next checkpoint removes it. The others die, c reads its store,
+/// and then that checkpoint is written.
 #[test]
 fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
     let opening = &[
@@ -66,7 +69,8 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
     });
 }
 
-/// The disk of a is given up, and x changes. After a power cut, a writes another server before x has reached it.
+/// The disk of a is given up, and x changes. After a power loss, a writes another actor before x
+/// has reached it.
 #[test]
 fn a_folder_that_was_behind_is_missing_until_it_has_caught_up() {
     let opening = &[
@@ -90,7 +94,8 @@ fn a_full_disk_and_a_former_member_do_not_go_on_in_silence() {
     check_scene(GONE_ON);
 }
 
-/// Of a pair, b restarts, and replaces its store. The memories have x, and the disk of c.
+/// In a cluster of two, b restarts and replaces its store. x is in both memories, and on the disk
+/// of c.
 const EMPTIED: &[Step] = &[
     Mishap(Kill(1)),
     VoteOutTheDead,
@@ -130,7 +135,7 @@ fn an_outdated_store_counts_when_the_others_are_lost() {
     check_scene(OUTDATED);
 }
 
-/// a restarts, and replaces its store. The power goes before x has reached the new store.
+/// a restarts, and replaces its store. The power fails before x has reached the new store.
 #[test]
 fn a_previous_store_counts_when_the_others_are_lost() {
     let opening = &[
@@ -172,7 +177,7 @@ fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
     });
 }
 
-/// The cluster goes on from its folders, and all disks are given up before any has noted that.
+/// The cluster recovers from its stores, and all disks are given up before any has recorded that.
 #[test]
 fn versions_grow_although_all_disks_are_full() {
     let opening = &[
@@ -191,7 +196,8 @@ fn versions_grow_although_all_disks_are_full() {
     });
 }
 
-/// a is new in a view that goes on from the folders, and only its disk notes that view. b and c go on without a. The clock gives them the later epoch.
+/// a is new in a view that recovers from the stores, and only its disk records that view. b and c
+/// continue without a. The clock gives them the later epoch.
 #[test]
 fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
     let opening = &[

@@ -1,4 +1,4 @@
-//! Searches all worlds that can be reached, each once.
+//! The model checker: visits each reachable world once.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -10,10 +10,10 @@ use super::print::fingerprint;
 use super::promise::Wrong;
 use super::world::{Step, World};
 
-/// Which world a search looks at next.
+/// Which world a search visits next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Finds the shortest scene. A large search would need gigabytes for the worlds that wait.
+    /// Finds the shortest counterexample. A large search would need gigabytes for its queue.
     BreadthFirst,
     DepthFirst,
 }
@@ -22,7 +22,7 @@ pub(super) enum Order {
 pub(super) struct Outcome {
     pub(super) states: usize,
     pub(super) is_complete: bool,
-    /// The promise that is broken, and how that came about.
+    /// The broken promise, and the trace that leads to it.
     pub(super) failure: Option<(Wrong, String)>,
 }
 
@@ -34,7 +34,7 @@ struct Graph<'a> {
     parents: Vec<Option<(u32, Step)>>,
     /// Whether all nodes serve in that world.
     is_whole: Vec<bool>,
-    /// The steps that are no mishaps, each from a world to another.
+    /// The edges of the steps that are not faults.
     calm_steps: Vec<(u32, u32)>,
     queue: VecDeque<(u32, World)>,
 }
@@ -106,7 +106,8 @@ impl Graph<'_> {
         number
     }
 
-    /// The first world from which no calm steps lead to one in which all nodes serve.
+    /// The liveness check: the first world from which no fault-free path leads to one in which all
+    /// nodes serve.
     fn first_stuck(&self) -> Option<u32> {
         let (mut can_serve, mut has_grown) = (self.is_whole.clone(), true);
         while std::mem::take(&mut has_grown) {
@@ -130,7 +131,7 @@ impl Graph<'_> {
     }
 }
 
-/// Tells the steps, each with where x is after it, and then the last notes.
+/// Formats a trace: each step with the copies of x after it, and then the last manifests.
 fn scene(config: &Config, path: &[Step]) -> String {
     let (mut world, mut text) = (World::first(config), String::new());
     for step in path {

@@ -1,4 +1,5 @@
-//! The steps that lead from one view to the next. They stand for the membership and the barrier, and ask the shipped [`Roll`].
+//! The steps that lead from one view to the next. They abstract the membership and the barrier, and
+//! use the shipped [`Roll`].
 
 use std::rc::Rc;
 
@@ -13,7 +14,7 @@ use super::promise::Wrong;
 use super::world::{ALL, Blank, CLUSTER, Cluster, Places, World, bit, each, places};
 
 impl World {
-    /// Begins the first view, in which one member has x.
+    /// Bootstraps the first view, in which one member has x.
     pub(super) fn found(&mut self, config: &Config) {
         let founders = if config.a_joins { ALL & !bit(0) } else { ALL };
         each(founders).for_each(|place| self.start(config, place));
@@ -58,7 +59,7 @@ impl World {
         self.install(config, next);
     }
 
-    /// Installs the view of the living, as `Losses::judge` would propose it.
+    /// Installs the view of the live members, as `Losses::judge` would propose it.
     pub(super) fn vote_out(&mut self, config: &Config) {
         let dice = self.dice(config);
         let cluster = self.cluster_mut();
@@ -71,8 +72,8 @@ impl World {
         }
         cluster.vanished += dead.len() as u32;
         cluster.holders &= cluster.living;
-        // Of three nodes, those that may have lost something are never more than those that have vanished. So the view waits,
-        // whatever the terms say.
+        // With three nodes, the survivors of a possible loss never outnumber the vanished members.
+        // So the view waits, whatever the cluster config says.
         if cluster.vanished > 1 || cluster.holders == 0 {
             let goes_on = config.planted.has(Defect::SurvivorsGoOn);
             next = if goes_on {
@@ -117,8 +118,9 @@ impl World {
         Some(())
     }
 
-    /// Decides as `Restore::next_view` does. Also returns whether the nodes go on without a store after their minute, or an operator lets
-    /// an outdated store count. Then the promise for all stores does not hold.
+    /// Decides as `Restore::next_view` does. Also returns whether the nodes continue without a
+    /// store after their one-minute timeout, or an operator allows an outdated store. Then the
+    /// promise for all stores does not hold.
     fn call_roll(&self, config: &Config, there: Places, waiting: &View) -> Option<(View, bool)> {
         let processes = each(there).map(|place| self.process(place));
         let folders = processes.map(|it| (&it.me.id, it.folder())).collect();
@@ -128,7 +130,8 @@ impl World {
         let awaited = awaited.fold(0, |all, one| all | one) & !self.harmed;
         let is_impatient = config.has_patience && roll.has_enough() && awaited.count_ones() == 1;
         let waits = awaited != 0 && !is_impatient && !config.planted.has(Defect::FirstFoldersGoOn);
-        // An operator accepts a loss when all nodes are there that can come. With sound folders and disks, nobody must need that.
+        // An operator accepts a loss when all nodes that can come are present. With intact stores
+        // and disks, that must never be needed.
         let has_reason = self.harmed != 0 || config.fills;
         let is_accepted = has_reason && there == ALL & !self.gone;
         let is_harmed = |life: &NodeId| each(self.harmed).any(|it| life.name.as_str() == NAMES[it]);
@@ -143,7 +146,8 @@ impl World {
         Some((next, is_impatient || !roll.outdated().is_empty()))
     }
 
-    /// Without a clock, these are the worst dice: a later jump is shorter than an earlier one.
+    /// The random number for an epoch jump. Without a clock it is the worst case: a later jump is
+    /// shorter than an earlier one.
     fn dice(&self, config: &Config) -> u64 {
         let happened = config.mishaps - self.mishaps;
         1_000
@@ -170,7 +174,7 @@ impl World {
         }
     }
 
-    /// Installs a view of which nobody knows who has copies.
+    /// Installs a view in which nobody knows who has copies.
     fn begin(&mut self, config: &Config, view: View) {
         self.cluster = Some(Cluster {
             view: Rc::new(view.clone()),

@@ -1,4 +1,4 @@
-//! One moment of the cluster, and what can happen next.
+//! One state of the model, and its transitions.
 
 use std::rc::Rc;
 
@@ -27,24 +27,24 @@ pub(super) fn each(places: Places) -> impl Iterator<Item = Place> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// The node writes a cut, or replaces its store. A disk that was full has room again.
+    /// The node writes a checkpoint, or replaces its store. A disk that was full has space again.
     Write(Place),
-    /// The node writes a cut that has records of other servers.
+    /// The node writes a checkpoint that has records of other actors.
     WriteOthers(Place),
-    /// All disks that have room are written until they have nothing left to do.
+    /// All disks that have space are written until they are idle.
     WriteAll,
     Barrier,
     /// A client of that node changes or deletes x.
     Change(Place),
-    /// The same members install the next view, so that a blank can go.
+    /// The same members install the next view, so that a tombstone can be dropped.
     Renew,
     VoteOutTheDead,
     Join(Place),
-    /// A node that was voted out hears of that.
+    /// An evicted node learns of its eviction.
     HearOfEviction(Place),
-    /// These nodes come together in a view that waits, and go on from their folders.
+    /// These nodes meet in a view that waits, and recover from their stores.
     Restore(Places),
-    /// An operator copies the folder of a.
+    /// An operator copies the store of a.
     CopyFolder,
     Mishap(Mishap),
 }
@@ -53,13 +53,13 @@ pub(super) enum Step {
 pub(super) enum Mishap {
     Kill(Place),
     PowerCut,
-    /// The others vote out a member that still runs.
+    /// The others evict a member that is still running.
     CutOff(Place),
     GoForGood(Place),
     LoseFolder(Place),
-    /// An operator puts the copy in the place of the folder of a.
+    /// An operator replaces the store of a by the copy.
     PutCopyBack,
-    /// The disk takes nothing, and is given up.
+    /// The disk accepts no writes, and is given up.
     FillDisk(Place),
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Node {
     pub(super) disk: Disk,
     /// None if the node does not run. Such a node starts within the step in which it joins or restores.
     pub(super) process: Option<Process>,
-    /// The last view of a node that runs, and does not know that it was voted out.
+    /// The last view of a running node that does not know of its eviction.
     pub(super) stale_view: Option<Rc<View>>,
 }
 
@@ -79,18 +79,18 @@ pub(super) struct Cluster {
     /// The members that run.
     pub(super) living: Places,
     pub(super) is_synced: bool,
-    /// The members that had copies at the last barrier, and have not been voted out.
+    /// The members that had copies at the last barrier, and have not been evicted.
     pub(super) holders: Places,
-    /// How many members were voted out since that barrier.
+    /// How many members were evicted since that barrier.
     pub(super) vanished: u32,
     pub(super) blank: Blank,
 }
 
-/// How far the blank of x is on its way out: see `engine/slots/blanks.rs`.
+/// The GC stage of the tombstone of x: see `engine/slots/blanks.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Blank {
     Unnoted,
-    /// It was there when the view was installed.
+    /// It existed when the view was installed.
     Noted,
     /// The barrier of the view drops it.
     Due,
@@ -102,12 +102,13 @@ pub(super) struct World {
     pub(super) cluster: Option<Cluster>,
     /// The nodes that never run again.
     pub(super) gone: Places,
-    /// The nodes whose folders were lost or replaced. An operator forgets these and the gone, and no others.
+    /// The nodes whose stores were lost or replaced. An operator forgets only these and the nodes
+    /// in `gone`.
     pub(super) harmed: Places,
     pub(super) copy: Option<Rc<Disk>>,
-    /// How many lives have begun.
+    /// How many incarnations have started.
     pub(super) lives: u64,
-    /// How many mishaps may still happen.
+    /// How many faults may still happen.
     pub(super) mishaps: u8,
     pub(super) promise: Promise,
     pub(super) wrong: Option<Wrong>,
@@ -125,9 +126,10 @@ impl Cluster {
     }
 }
 
-// What the steps ask.
+// Queries for the steps.
 impl World {
-    /// A cluster that has served x for long. All is on the disks. Then the steps of the opening follow.
+    /// The initial state: a cluster that has served x for long, with everything durable. Then the
+    /// steps of the opening follow.
     pub(super) fn first(config: &Config) -> Self {
         let node = |place| Node {
             disk: Disk::empty(place, 0),
@@ -181,7 +183,7 @@ impl World {
             .is_some_and(|cluster| cluster.living == ALL & !self.gone)
     }
 
-    /// Whether no folder will be read any more.
+    /// Whether no store will be read any more.
     pub(super) fn is_past_folders(&self) -> bool {
         let is_calm = |it: &Cluster| !it.view.waits() && it.living == it.members();
         self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_calm)
@@ -206,7 +208,7 @@ impl World {
             || config.planted.has(Defect::BlankBeforeDisks)
     }
 
-    /// Whether some note expects more changes than the disk of that node has.
+    /// Whether some manifest expects more changes than the disk of that node has.
     fn is_behind(&self, place: Place) -> bool {
         let disk = &self.nodes[place].disk;
         let mut seats = self.nodes.iter().flat_map(|node| &node.disk.note.seats);
@@ -214,7 +216,7 @@ impl World {
     }
 }
 
-// What can happen next.
+// The enabled steps.
 impl World {
     pub(super) fn steps(&self, config: &Config) -> Vec<Step> {
         let mut steps = self.writes(config);
@@ -234,7 +236,7 @@ impl World {
         steps
     }
 
-    /// The order of the writes shows only when a folder is read.
+    /// The order of the writes matters only when a store is read.
     fn writes(&self, config: &Config) -> Vec<Step> {
         let running = || each(self.running());
         if self.is_past_folders() {
@@ -247,7 +249,7 @@ impl World {
         busy.map(Step::Write).chain(others).collect()
     }
 
-    /// Whether a cut of that node would change nothing.
+    /// Whether a checkpoint of that node would change nothing.
     fn is_idle(&self, place: Place) -> bool {
         let process = self.process(place);
         let is_answered = |other: &Process| other.heard[place].answers >= other.asks;
@@ -312,7 +314,7 @@ impl World {
     }
 }
 
-// What comes of it.
+// The effects of the steps.
 impl World {
     /// None if the rules refuse that step.
     pub(super) fn after(&self, config: &Config, step: Step) -> Option<Self> {
@@ -419,7 +421,8 @@ impl World {
     }
 
     fn write_all(&mut self) {
-        // Cuts replace the store, begin a round, answer it, and note the base, the horizon and the changes of the others.
+        // Successive checkpoints replace the store, begin a sync round, answer it, and record the
+        // base, the GC epoch and the changes of the others.
         for _ in 0..6 {
             self.ping();
             let is_done = |place| self.process(place).is_full || self.is_at_rest(place);
@@ -449,7 +452,7 @@ impl World {
         }
     }
 
-    /// The members drive their rules and ping each other, until none has news.
+    /// The members run their rules and ping each other, until none has updates.
     fn ping(&mut self) {
         let Some(Cluster { view, living, .. }) = self.cluster.clone() else {
             return;
@@ -479,7 +482,7 @@ impl World {
         has_news
     }
 
-    /// Clients look at x whenever they can.
+    /// Clients read x whenever they can.
     fn judge(&mut self, config: &Config) -> Result<(), Wrong> {
         if let Some(cluster) = self.serving().cloned() {
             let is_deleted = config.deletes && self.promise.has_changed();
@@ -507,10 +510,10 @@ impl World {
         let is_on_both = is_known && each(cluster.homes()).all(has_change);
         let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
         let are_at_rest = each(working).all(|it| self.is_at_rest(it));
-        // An old copy is seen only when the other notes have heard of the change.
+        // An old copy is detected only once the other manifests have recorded the change.
         let is_everywhere =
             are_at_rest && working.count_ones() > 1 || is_on_both && !config.has_copies;
-        // A disk that hangs cannot warn the next start that it lacks the change.
+        // A hung disk cannot warn the next start that it lacks the change.
         if is_everywhere || are_at_rest && is_on_one && !config.hangs {
             self.promise.secure();
         } else if are_at_rest && is_on_one {

@@ -7,7 +7,7 @@ use statekeeper::protocol::types::{Epoch, Key};
 
 use super::node::{NAMES, NODES, Place, Places, bit, each};
 
-/// A promise that is broken.
+/// A broken promise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wrong {
     /// A client reads a state that is older than an acknowledged one.
@@ -71,7 +71,7 @@ pub(super) struct Setting<'a> {
     pub(super) serving: Places,
     /// The members whose stores take records.
     pub(super) writable: Places,
-    /// The first epochs of the outages that a view or a note has.
+    /// The first epochs of the outages in any view or manifest.
     pub(super) outages: &'a [Epoch],
 }
 
@@ -84,12 +84,12 @@ struct Record {
     state: Option<u8>,
 }
 
-/// How far the tombstone is on its way out: see `engine/slots/blanks.rs`.
+/// The GC stage of the tombstone: see `engine/slots/blanks.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Tombstone {
     #[default]
     Unnoted,
-    /// It was there when the view was installed.
+    /// It existed when the view was installed.
     Noted,
     /// The barrier of the view drops it.
     Due,
@@ -213,7 +213,8 @@ impl Actor {
         }
     }
 
-    /// Actors that mean the same have the same fingerprint. Versions count by their order, and by the outages that they follow.
+    /// Equivalent actors have the same fingerprint. Versions are reduced to their order, and to the
+    /// outages that they follow.
     pub(super) fn fingerprint(&self, at: &Setting<'_>, cluster: u32) -> u128 {
         let records = [self.memories, self.stores, self.previous, self.retained];
         let records = records.as_flattened();

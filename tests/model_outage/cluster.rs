@@ -1,4 +1,4 @@
-//! The views and the notes at one moment, and what can happen next. Nothing here depends on an actor.
+//! One state of the views and the manifests, and its transitions. Nothing here depends on an actor.
 
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::disks::{Roll, Seat};
@@ -15,9 +15,9 @@ const CLUSTER: ClusterId = ClusterId(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
     Barrier,
-    /// All members write their stores until they have nothing left to do.
+    /// All members write their stores until they are idle.
     Write,
-    /// The same members install the next view, so that a tombstone can go.
+    /// The same members install the next view, so that a tombstone can be dropped.
     Renew,
     /// A node joins whose store no outage misses.
     Join(Place),
@@ -56,7 +56,7 @@ impl Step {
     }
 }
 
-// What can happen next.
+// The enabled steps.
 impl Cluster {
     /// A cluster that has served for long.
     pub(super) fn first(config: &Config) -> Self {
@@ -88,7 +88,7 @@ impl Cluster {
         vec![*step]
     }
 
-    /// Whether the opening has steps left, which may be mishaps.
+    /// Whether the opening has steps left, which may be faults.
     pub(super) fn is_opening(&self, config: &Config) -> bool {
         self.opened < config.opening.len()
     }
@@ -194,7 +194,7 @@ impl Cluster {
     }
 }
 
-// What comes of it.
+// The effects of the steps.
 impl Cluster {
     fn barrier(&mut self, events: &mut Vec<Event>) {
         self.history = Some((self.view().epoch, vec![self.view().ranking()]));
@@ -205,7 +205,8 @@ impl Cluster {
 
     fn write(&mut self, events: &mut Vec<Event>) {
         let (view, running) = (self.view().clone(), each(self.running()));
-        // Cuts begin a round, answer it, and note the base, the horizon and the changes of the others.
+        // Successive checkpoints begin a sync round, answer it, and record the base, the GC epoch
+        // and the changes of the others.
         for _ in 0..if self.is_synced { 6 } else { 2 } {
             for from in running.clone() {
                 self.nodes[from].drive(&view, true, events);
@@ -307,7 +308,8 @@ impl Cluster {
         (next.recovery != view.recovery).then_some(next)
     }
 
-    /// Decides as `Restore::next_view` does. The members go on without one store if the [`Roll`] has enough. None if they wait.
+    /// Decides as `Restore::next_view` does. The members continue without one store if the [`Roll`]
+    /// has enough. None if they wait.
     fn merge(&mut self, config: &Config, newcomers: Places, events: &mut Vec<Event>) -> Option<()> {
         let waiting = self.admit(config, newcomers).waiting();
         self.install(waiting.clone(), events);

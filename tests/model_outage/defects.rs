@@ -1,14 +1,14 @@
-//! Plants defects in the rules of an outage. The model must find each of them.
+//! Mutation tests: plants defects in the outage rules. The model must find each of them.
 
 use statekeeper::protocol::defect::Defect;
 
 use super::actor::Wrong;
 use super::*;
 
-/// Each scene is among so many states of the cluster.
+/// Each counterexample is within this many states of the cluster.
 const STATES: usize = 500;
 
-/// At `TEST_DEPTH=quick` the scene need not be among the first states.
+/// At `TEST_DEPTH=quick` the counterexample need not be among the first states.
 fn assert_caught(defect: Defect, config: Config, expected: Wrong) {
     let planted = Config {
         planted: defect.into(),

@@ -1,4 +1,5 @@
-//! One node: the shipped [`Disks`], and a store that has only its note. The records of the actor are in `actor.rs`.
+//! One node: the shipped [`Disks`], and a store that has only its manifest. The records of the
+//! actor are in `actor.rs`.
 
 use std::hash::{Hash, Hasher};
 
@@ -9,7 +10,7 @@ use statekeeper::protocol::view::View;
 
 use super::actor::Event;
 
-/// A node, by its place in the alphabet.
+/// The index of a node: 0 for a, and so on.
 pub(super) type Place = usize;
 
 /// A set of nodes, one bit each.
@@ -19,7 +20,7 @@ pub(super) const NAMES: &str = "abcdefg";
 
 pub(super) const NODES: usize = NAMES.len();
 
-/// After this time a regular cut is due.
+/// After this time a regular checkpoint is due.
 const DUE: Millis = Millis(400);
 
 #[derive(Clone)]
@@ -32,7 +33,7 @@ pub(super) struct Node {
     disks: Option<Disks>,
     /// The clock moves only when the store is written or read.
     now: Millis,
-    /// The note of an [`Effect::Clear`] that the disk has not carried out yet, and whether the records are to be set aside.
+    /// The manifest of a pending [`Effect::Clear`], and whether to set the records aside.
     pub(super) to_clear: Option<(Box<Note>, bool)>,
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
@@ -85,7 +86,8 @@ impl Node {
         self.disks().have_all(self.now, view).is_some()
     }
 
-    /// Installs a view. If it waits, the node reads its store, and the cut that comes before that fails.
+    /// Installs a view. If the view waits, the node reads its store, and the checkpoint before that
+    /// fails.
     pub(super) fn install(&mut self, view: &View, events: &mut Vec<Event>) {
         let (now, me, mut effects) = (self.now, self.me.id.clone(), Vec::new());
         self.is_purged = false;
@@ -99,7 +101,8 @@ impl Node {
         }
     }
 
-    /// Lets time pass until a cut is due, and lets the rules act. The cut fails unless the node `writes`.
+    /// Advances the clock until a checkpoint is due, and runs the rules. The checkpoint fails
+    /// unless the node `writes`.
     pub(super) fn drive(&mut self, view: &View, writes: bool, events: &mut Vec<Event>) {
         self.now = self.now + DUE;
         let (now, mut effects) = (self.now, Vec::new());
@@ -185,7 +188,8 @@ impl Node {
     }
 }
 
-/// [`Disks`] has clocks and counters that only grow. Only what it shows tells two nodes apart.
+/// [`Disks`] has clocks and counters that only grow. So only what it exposes distinguishes two
+/// nodes.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let shown = self

@@ -1,4 +1,5 @@
-//! Finds all states of the cluster first. Then it follows each actor through them, which costs far less for each state.
+//! The model checker. It finds all states of the cluster first. Then it follows each actor through
+//! them, which costs far less per state.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -16,7 +17,7 @@ use super::actor::{Actor, Call, Event, Setting, Wrong};
 use super::cluster::{Cluster, Step};
 use super::node::{NAMES, NODES, Node, Places, each, names, place_of};
 
-/// A broken promise, and how that came about.
+/// A broken promise, and the trace that leads to it.
 pub(super) type Failure = (Wrong, String);
 
 /// One state of the cluster, as far as the actors depend on it.
@@ -40,7 +41,7 @@ struct Moment {
 #[derive(Clone, Copy)]
 enum Move {
     Call(Call),
-    /// The step at that place in [`Moment::steps`].
+    /// The step at that index in [`Moment::steps`].
     Step(u8),
 }
 
@@ -52,7 +53,7 @@ pub(super) struct Graph<'a> {
 }
 
 impl<'a> Graph<'a> {
-    /// Finds about so many states at most, the nearest first.
+    /// Finds up to about `states_max` states, breadth first.
     pub(super) fn explore(config: &'a Config, states_max: usize) -> Self {
         let first = Cluster::first(config);
         let mut numbers = HashMap::from([(fingerprint(&first), 0)]);
@@ -157,7 +158,8 @@ impl<'a> Graph<'a> {
         (!next.is_given_up).then_some((*to, next))
     }
 
-    /// The first state from which no calm steps lead to one in which everything is served.
+    /// The liveness check: the first state from which no fault-free path leads to one in which
+    /// everything is served.
     fn first_stuck(&self) -> Option<u32> {
         let mut can_serve = Vec::from_iter(self.moments.iter().map(|it| it.is_whole));
         let mut has_grown = true;
@@ -179,7 +181,8 @@ impl<'a> Graph<'a> {
         })
     }
 
-    /// Shows the `moves`, which are in reverse order, each with where the copies are after it.
+    /// Formats a trace: the `moves`, which are given in reverse order, each with the copies after
+    /// it.
     fn scene(&self, settings: &[Setting<'_>], first: &Actor, moves: &[Move]) -> String {
         let (mut moment, mut actor, mut text) = (0, first.clone(), format!("{:25}{first}\n", ""));
         for by in moves.iter().rev() {

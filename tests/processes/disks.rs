@@ -1,11 +1,12 @@
-//! Each node writes what it holds to its disk, and a cluster comes back from the folders.
+//! Durability with real processes: each node persists its records, and a cluster recovers from the
+//! stores.
 //!
 //! ```text
-//!   a test ──► Stage ──► nodes, each with a data directory of its own; `kill -9` takes all that was not synced
-//!                └─────► a client that writes all the time ──► Ledger: what must be there, and what may
+//!   a test ──► Stage ──► nodes, each with its own data directory; `kill -9` drops unsynced writes
+//!                └─────► a client that writes all the time ──► Ledger: what must or may survive
 //! ```
-//! No test asserts a time, since the machine may be busy. A change must survive a power cut if it was acknowledged before a moment
-//! that the disks have passed by their own counters.
+//! No test asserts a time, because the machine may be busy. A change must survive a power loss if
+//! it was acknowledged before a moment that the disks have passed, according to their own counters.
 
 mod ledger;
 mod stage;

@@ -1,7 +1,7 @@
 //! Three virtual machines, each with a node and a drive, on a network that has nothing else.
 //!
-//! To the rest of the tests a guest is a [`Node`](crate::support::node::Node) whose program is `boot.sh`. Killing that process is a
-//! power loss of the guest.
+//! To the other test code a guest is a [`Node`](crate::support::node::Node) whose program is
+//! `boot.sh`. Killing that process is a power loss of the guest.
 
 use std::env;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Records what the clients were answered, and checks an export against it.
+//! Records the replies that the clients got, and checks an export against them.
 //!
 //! Reward number `n` of a player has the amount 4ⁿ. So each digit of the points, in base 4, says how often one reward has counted. A
 //! player has one request at a time, which is retried with its id until it is answered. It gets no reward after its deletion.
@@ -44,10 +44,10 @@ pub(super) struct Request {
     pub(super) line: String,
 }
 
-/// Whether a request has to count. None may count twice.
+/// Whether a request must have been applied. None may be applied twice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// It has no answer, or a power loss was allowed to take it back.
+    /// It has no answer, or a power loss was allowed to roll it back.
     Open,
     /// An ordinary call was answered at that moment.
     Ordinary(Instant),
@@ -57,7 +57,8 @@ pub(super) enum Fate {
 #[derive(Default, Debug)]
 pub(super) struct Verdict {
     pub(super) faults: Vec<String>,
-    /// The ordinary answers of these moments were taken back, as a power loss may do.
+    /// The ordinary calls that were answered at these moments were rolled back, as a power loss may
+    /// do.
     pub(super) lost: Vec<Instant>,
 }
 

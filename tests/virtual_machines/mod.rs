@@ -28,7 +28,8 @@ use crate::support::{wait_for, wait_until};
 use guests::{DURABLE, Guests, NAMES};
 use ledger::{Export, Fate, Ledger};
 
-/// Durable calls sync all disks, which also saves ordinary answers. So some rounds ask only these nodes.
+/// Durable calls fsync all disks, which also saves ordinary calls. So some rounds use only these
+/// nodes.
 const ORDINARY: [&str; 2] = ["a", "b"];
 
 /// The clients get so many answers before each step of a round.

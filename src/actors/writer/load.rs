@@ -1,5 +1,6 @@
-//! Reads the store and the previous ones into a stock for each shard, for a cold start. If they do not fit into the memory, the node stops
-//! and says what they need: a store that counted only in part would lose records silently.
+//! Loads the current and the previous stores into recovered records for each shard, for a cold
+//! start. If the records do not fit into memory, the node stops and reports how much it needs: a
+//! partly loaded store would lose records silently.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,9 +20,10 @@ use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
 
 impl Thread {
-    /// Reads all records into a stock for each part.
+    /// Reads all records, grouped by shard.
     pub(super) fn load(&mut self) -> ToDisks {
-        // The stocks do not have these records, so no part would ever remove them.
+        // The recovered records lack the unwritten ones, so no shard would ever remove those from
+        // the disk.
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
         if self.clear().is_err() {
@@ -39,7 +41,8 @@ impl Thread {
         }
     }
 
-    /// Reads the store and the previous ones. A replacement that the disk has refused counts as done.
+    /// Reads the current and the previous stores. A replacement that failed on the disk is treated
+    /// as done.
     fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
         let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
         let mut contents = Contents::default();
@@ -61,7 +64,7 @@ impl Thread {
             }
         };
         for dir in dirs {
-            // A removal speaks only of its own store.
+            // A removal applies only to its own store.
             let mut own = Stocks::new();
             let old = read_store(&dir, |entry| footprint.take(&mut own, entry))?;
             footprint.end_store(&own);
@@ -79,25 +82,29 @@ impl Thread {
     }
 }
 
-/// The percentage of the budget that a cold start may fill, and the one up to which the node then takes calls with ids.
+/// The percentage of the memory budget that a cold start may fill, and the one up to which the node
+/// then accepts calls with ids.
 const FILLED_MAX: u64 = 97;
 const FILLED_WRITABLE: u64 = 92;
 
-/// The process is measured again after so many bytes of records.
+/// The resident memory is sampled again after this many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
 
-/// Watches the memory while the stores are read. When it runs out, the records are only counted.
+/// Tracks memory use while the stores are read. Once memory runs out, records are only counted, not
+/// kept.
 struct Footprint<'a> {
     /// None if there is no limit.
     limit: Option<(&'a Memory, u64)>,
-    /// The memory of the node before the load, and that of the stores that were read to their end.
+    /// The node's memory use before the load, plus that of the stores that were read completely.
     before: u64,
     unmeasured: usize,
-    /// Once the memory has run out: what the process took then beyond the records that were counted.
+    /// Set once memory has run out: how much the process used at that moment beyond the counted
+    /// records.
     overhead: Option<u64>,
-    /// Once the memory has run out: the size of each record of this store, by the hash of its key.
+    /// Filled once memory has run out: the size of each record of this store, by the hash of its
+    /// key.
     sizes: HashMap<u64, u32>,
-    /// The sum of these sizes, and the most that it has been.
+    /// The sum of `sizes`, and its maximum so far.
     counted: u64,
     peak: u64,
 }
@@ -115,7 +122,7 @@ impl<'a> Footprint<'a> {
         }
     }
 
-    /// Takes the next entry of a store, into `stocks` while there is room.
+    /// Handles the next entry of a store. It goes into `stocks` while there is memory for it.
     fn take(&mut self, stocks: &mut Stocks, entry: &Entry<'_>) {
         let (kind, name, bytes) = match *entry {
             Entry::Record {
@@ -150,7 +157,7 @@ impl<'a> Footprint<'a> {
         (self.sizes, self.counted) = (HashMap::new(), 0);
     }
 
-    /// Why the node cannot go on, if the memory has run out.
+    /// The error message for the operator, if memory has run out.
     fn shortage(&self) -> Option<String> {
         let ((_, budget), needed) = (self.limit?, self.before + self.overhead?);
         // An allocator rounds each size up, by an eighth at most.
@@ -172,7 +179,7 @@ impl<'a> Footprint<'a> {
     }
 }
 
-/// The stocks, by the index of their shard.
+/// The recovered records, indexed by shard.
 struct Stocks(Vec<Stock>);
 
 impl Stocks {
@@ -184,7 +191,7 @@ impl Stocks {
         self.0.iter().map(|it| it.bytes() as u64).sum()
     }
 
-    /// Takes the next entry of one store.
+    /// Applies the next entry of one store.
     fn take(&mut self, entry: &Entry<'_>) {
         match *entry {
             Entry::Record {
@@ -207,7 +214,7 @@ impl Stocks {
         }
     }
 
-    /// Adds the records of another store, and keeps the later of two copies.
+    /// Adds the records of another store. Of two copies, the newer one wins.
     fn merge(&mut self, other: Self) {
         for (stock, other) in self.0.iter_mut().zip(other.0) {
             stock.merge(other);

@@ -1,4 +1,4 @@
-//! The writer without shards: what it loads, and when it marks a stall.
+//! Tests the writer thread without shards: what it loads, and when it marks a stall.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,8 @@ use crate::disk::{Limit, Place};
 use crate::protocol::engine::Records as _;
 use crate::protocol::types::{Epoch, Kind};
 
-/// A writer on a disk that plays that fault. Its previous store has the actors a and b. Its current one has c, and has removed a.
+/// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
+/// current one has c, and a removal of a.
 fn start(fault: &str) -> (TempDir, Writer, Arc<Inbox<ToMembers>>) {
     let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
     let mut store = Store::new(Place::take(data.path(), &node).unwrap(), Limit::DEFAULT);

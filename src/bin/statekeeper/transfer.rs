@@ -1,5 +1,6 @@
-//! `export` and `import`. The shell carries them out itself, since it has the file: it asks its node for some servers at a time, or
-//! gives it some. The file is read and written on other threads, so that a slow one delays no signal. `--export-stores` needs no node.
+//! The commands `export` and `import`, for backup and restore. The shell runs them itself, because
+//! it has the file: it fetches actors from its node, or sends them, a page at a time. File I/O runs
+//! on other threads, so that a slow file delays no signal. `--export-stores` needs no node.
 
 mod export;
 mod files;

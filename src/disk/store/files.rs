@@ -1,4 +1,4 @@
-//! Which files of a store count, and how long they are.
+//! The live log files of a store: their names, numbers and lengths.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,22 +9,23 @@ use crate::disk::error::{Error, at};
 
 const SUFFIX: &str = ".records";
 
-/// The files that count.
+/// The live log files.
 #[derive(Debug)]
 pub(in super::super) struct Files {
-    /// The id for the heads of new files. It is never 0.
+    /// The log id for the headers of new files. It is never 0.
     pub(super) store: u64,
-    /// The number of the first one.
+    /// The number of the first file.
     pub(super) first: u64,
-    /// The number of the one that is begun next.
+    /// The number of the next file to create.
     pub(super) next: u64,
-    /// Their lengths, by number. Only a damaged store has gaps.
+    /// The file lengths, by number. Only a damaged store has gaps.
     pub(super) lens: BTreeMap<u64, u64>,
-    /// How much of the last one is on disk.
+    /// How many bytes of the last file are durable.
     pub(super) on_disk: u64,
-    /// How much of the last one was durable by what its own frames say, when it was read.
+    /// How many bytes of the last file were durable according to its own frames, when it was read.
     pub(super) proven: u64,
-    /// What a power cut has left: files from before the last rewrite, and a last file without a head.
+    /// Leftovers of a power loss: files from before the last compaction, and a last file without a
+    /// header.
     pub(super) left_over: Vec<PathBuf>,
 }
 
@@ -49,20 +50,20 @@ impl Files {
         self.lens.values().next_back().copied().unwrap_or_default()
     }
 
-    /// Adds the next file, which has so many durable bytes.
+    /// Adds the next file, which has `len` durable bytes.
     pub(super) fn push(&mut self, len: u64) {
         self.lens.insert(self.next, len);
         (self.next, self.on_disk) = (self.next + 1, len);
     }
 
-    /// Notes that the last file has got so many bytes.
+    /// Records that the last file has grown by `bytes`.
     pub(super) fn grow(&mut self, bytes: u64) {
         if let Some(len) = self.lens.values_mut().next_back() {
             *len += bytes;
         }
     }
 
-    /// Returns the numbers of the files that do not count any more.
+    /// Drops the files before `first` from the list, and returns their numbers.
     pub(super) fn drop_before(&mut self, first: u64) -> Vec<u64> {
         let kept = self.lens.split_off(&first);
         self.first = first;
@@ -70,7 +71,8 @@ impl Files {
     }
 }
 
-/// The file of that number. It has zeros in front, so that people see the files in order.
+/// The path of file `number`. The number is zero-padded, so that directory listings show the files
+/// in order.
 pub(in super::super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}{SUFFIX}"))
 }

@@ -1,4 +1,5 @@
-//! Reads the files of a store, and changes none of them. Damage is reported, and all that is intact is read in spite of it.
+//! Scans the log files of a store, read-only. It reports corruption, and still reads everything
+//! that is intact.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -22,27 +23,28 @@ use crate::protocol::types::Epoch;
 /// A file with an unreadable block is read in blocks of this size.
 const BLOCK_LEN: usize = 4_096;
 
-/// A file is read in windows of this size, since a node may need all its memory for the records. The window doubles for a larger frame.
-/// From a damaged frame on, it takes the rest of the file.
+/// A file is read in windows of this size, because a node may need all its memory for the records.
+/// The window doubles for a larger frame. From a damaged frame on, it grows to the end of the file.
 const WINDOW_LEN: usize = 2 << 20;
 
-/// What a store has, beside its records.
+/// What a scan of a store finds, apart from the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) found: Found,
     /// When the last batch was written, in milliseconds since 1970.
     pub(crate) written_ms: Option<u64>,
-    /// Whether the store was closed after its last batch, so that no change is missing.
+    /// Whether the store was closed cleanly after its last batch, so that no change is missing.
     pub(crate) was_closed: bool,
-    /// The damaged files, also those of the previous stores that were added.
+    /// The damaged files, including those of the previous stores that were added.
     pub(crate) damage: Vec<Damage>,
 }
 
 impl Contents {
-    /// Adds what a previous store has. Returns whether its records count: those of another cluster do not.
+    /// Adds the summary of a previous store. Returns whether its records are usable: those of
+    /// another cluster are not.
     pub(crate) fn add_previous(&mut self, previous: &Self) -> bool {
         let (found, old) = (&mut self.found, &previous.found);
-        // Damage may have taken all notes of a store.
+        // Damage may have destroyed all manifests of a store.
         let marks = found.note.mark().zip(old.note.mark());
         if !old.has_records || marks.is_some_and(|(new, old)| new.cluster != old.cluster) {
             return false;
@@ -78,11 +80,11 @@ impl fmt::Display for Damage {
     }
 }
 
-/// A file, as far as its first bytes tell.
+/// A log file, as far as its first bytes describe it.
 #[derive(Clone, Copy, Debug)]
 pub(in super::super) struct Listed {
     pub(in super::super) number: u64,
-    /// None if it is cut off or damaged.
+    /// None if the header is truncated or damaged.
     pub(in super::super) head: Option<Head>,
     pub(in super::super) has_frames: bool,
 }
@@ -96,10 +98,10 @@ pub(in super::super) fn all(
     let last_head = listed.iter().rev().find_map(|file| file.head);
     let (mut files, newest) = (Files::none(), Newest::read(dir));
     files.store = newest.as_ref().map_or(files.store, |newest| newest.store);
-    // An earlier release has not kept it up to date.
+    // An earlier release has written the last file, and did not maintain `newest`.
     let newest = newest.filter(|_| last_head.is_none_or(|head| head.store != 0));
     let named = newest.as_ref().map(|newest| newest.number);
-    // Nothing is written to a file before its head is on disk.
+    // Nothing is written to a file before its header is durable.
     let torn = listed.pop_if(|it| it.head.is_none() && !it.has_frames && Some(it.number) > named);
     let lowest = listed.first().map(|file| file.number).or(named);
     files.first = last_head.map(|head| head.first).or(lowest).unwrap_or(1);
@@ -166,7 +168,8 @@ pub(in super::super) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
     numbers(dir)?.into_iter().map(look).collect()
 }
 
-/// Reads one file into `contents` and `take`, and returns its length. Another file says that it had `durable` bytes.
+/// Reads one file into `contents` and `take`, and returns its length. `durable` is its durable
+/// length according to the next header or to `newest`.
 fn one(
     dir: &Path,
     file: &Listed,
@@ -211,7 +214,7 @@ fn one(
         if bytes.len() < window_len {
             let len = window.end() as u64;
             let durable = match has_bad_block {
-                // Zeros in the place of the last block must not pass for a torn end.
+                // The zeros that replace an unreadable last block must not pass for a torn tail.
                 true => durable.filter(|_| !is_last).unwrap_or(len),
                 false => durable.unwrap_or(0),
             };
@@ -261,7 +264,8 @@ fn is_bad_block(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
-/// Reads `len` bytes block by block. A block for which `read_at` returns false has zeros.
+/// Reads `len` bytes block by block. A block for which `read_at` returns false is filled with
+/// zeros.
 fn by_blocks(len: u64, read_at: impl Fn(&mut [u8], u64) -> bool) -> Vec<u8> {
     let mut bytes = vec![0; len as usize];
     for (block, at) in bytes.chunks_mut(BLOCK_LEN).zip((0..).step_by(BLOCK_LEN)) {

@@ -1,13 +1,17 @@
-//! Replaces a store, and keeps the old ones. The old records move only when the new store is durable.
+//! Replaces a store atomically, and keeps the old ones. The old records move only when the new
+//! store is durable.
 //!
 //! ```text
-//!   1. write and fsync records.new    2. records ──▶ previous-N or aside-N    3. records.new ──▶ records
+//!   1. write and fsync records.new
+//!   2. records ──▶ previous-N or aside-N
+//!   3. records.new ──▶ records
 //! ```
-//! After a crash, `records` tells how far that got. If it is there, step 2 has not happened, and `records.new` is deleted. If it is
-//! missing, step 3 is made up for.
+//! After a crash, `records` shows how far the replacement got. If it exists, step 2 has not
+//! happened, and `records.new` is deleted. If it is missing, recovery completes step 3.
 //!
-//! A *previous* store counts at a cold start, until a note supersedes it. A store that is *set aside* is only for an operator, and no
-//! node deletes it. Neither counts against the limit, so that a restart cures a store at its limit.
+//! A *previous* store is used in a cold start, until a manifest supersedes it. A store that is *set
+//! aside* is only for an operator, and no node deletes it. Neither counts against the size limit,
+//! so a restart fixes a store that has reached its limit.
 
 use std::fs::File;
 use std::io::Write;
@@ -26,17 +30,19 @@ use crate::protocol::disks::Note;
 const NEW: &str = "records.new";
 
 impl Store {
-    /// Puts a store that has only this note in the place of this one. Returns the stores that it has set aside.
+    /// Replaces this store by one that contains only this manifest. Returns the stores that were
+    /// set aside.
     ///
-    /// The old records become a previous store. If it `sets_aside`, they and all previous stores are set aside instead.
+    /// The old records become a previous store. With `sets_aside`, they and all previous stores are
+    /// set aside instead.
     ///
     /// # Errors
-    /// No record was deleted. If the new store could not be written, the old one is as it was.
+    /// No record was deleted. If the new store could not be written, the old one is unchanged.
     pub(crate) fn replace(&mut self, note: &Note, sets_aside: bool) -> Result<Vec<PathBuf>, Error> {
         self.place.keep()?;
         let new = self.place.dir().join(NEW);
         let (file, files) = self.write_new(&new, note).inspect_err(|_| {
-            // The next try removes it, too. Until then it would take room.
+            // The next attempt removes it too, but until then it would take space.
             let _ = remove(&new);
         })?;
         let aside = match sets_aside {
@@ -49,9 +55,11 @@ impl Store {
         Ok(aside)
     }
 
-    /// Sets the records and all previous stores aside, and returns where they are. The store is empty then.
+    /// Sets the current and all previous stores aside, and returns their new paths. The store is
+    /// empty afterwards.
     pub(crate) fn set_aside(&mut self) -> Result<Vec<PathBuf>, Error> {
-        // These go first: after a crash, a previous store beside a new one would be deleted in the end.
+        // Previous stores go first: after a crash, a previous store beside a new one would
+        // eventually be deleted.
         let mut aside = Vec::new();
         for previous in self.previous(false)? {
             aside.push(move_to_next(self.place.dir(), &previous, ASIDE)?);
@@ -60,14 +68,16 @@ impl Store {
         Ok(aside)
     }
 
-    /// The previous stores, oldest first. With `is_replaced`, they are as they will be after a [`replace`](Self::replace).
+    /// The previous stores, oldest first. With `is_replaced`, the list is the one that a
+    /// [`replace`](Self::replace) would leave.
     pub(crate) fn previous(&self, is_replaced: bool) -> Result<Vec<PathBuf>, Error> {
         let mut previous = previous_stores(self.place.dir())?;
         previous.extend(is_replaced.then(|| self.dir.clone()));
         Ok(previous)
     }
 
-    /// Deletes the previous stores. The caller has made a note durable that supersedes them.
+    /// Deletes the previous stores. The caller must have made a manifest durable that supersedes
+    /// them.
     pub(crate) fn delete_previous(&mut self) -> Result<(), Error> {
         if self.may_have_previous {
             for previous in self.previous(false)? {
@@ -78,7 +88,7 @@ impl Store {
         Ok(())
     }
 
-    /// Sets aside what somebody has left of the files. The previous stores stay.
+    /// Sets aside the files that remain after an external change. The previous stores stay.
     pub(super) fn set_rest_aside(&mut self) -> Result<(), Error> {
         self.has_records = !files::numbers(&self.dir).is_ok_and(|files| files.is_empty());
         self.retire(ASIDE).map(drop)

@@ -1,4 +1,5 @@
-//! Properties of the format: whatever a store has done, a reader finds each cut and each flipped bit, or nothing is lost.
+//! Property tests of the format: after any history of a store, a reader detects each truncation and
+//! each flipped bit, or nothing is lost.
 
 use std::path::{Path, PathBuf};
 
@@ -18,25 +19,25 @@ enum Step {
     Write(Vec<(u8, Option<Vec<u8>>)>),
     Note,
     Sync,
-    /// Closes the store, and starts again.
+    /// Closes the store, and reopens it.
     Close,
-    /// Starts again without a close. The system writes what the process has left.
+    /// Reopens the store without a close. The page cache survives.
     Kill,
-    /// Begins a rewrite, and writes all records and the note once more.
+    /// Begins a compaction, and writes all records and the manifest again.
     BeginRewrite,
     EndRewrite,
 }
 
-/// What a store has: its records, and the number of its last note.
+/// The contents of a store: its records, and the number of its last manifest.
 type State = (Records, u64);
 
-/// A store, and all that it has had.
+/// A store, and all its past states.
 struct History {
     /// None only between two starts.
     store: Option<Store>,
     /// The state after each batch.
     states: Vec<State>,
-    /// The last state that is known to be on disk.
+    /// The last state that is known to be durable.
     synced: usize,
     /// The last file, and its length at the last sync.
     end: Option<(PathBuf, usize)>,
@@ -107,7 +108,8 @@ impl History {
         Ok(())
     }
 
-    /// Opens the store again, and checks that it has everything. Returns whether it was closed.
+    /// Reopens the store, and checks that nothing is missing. Returns whether it was closed
+    /// cleanly.
     fn start_again(&mut self) -> bool {
         self.store = None;
         let (store, contents, records) = self.data.open();
@@ -125,7 +127,8 @@ impl History {
         self.states.last().expect("the empty state at least")
     }
 
-    /// What a reader finds while the file has these bytes, and whether it takes the store for closed. None if it reports damage.
+    /// What a reader finds while the file has these bytes, and whether it sees a clean close. None
+    /// if it reports damage.
     fn read_with(&mut self, file: &Path, bytes: &[u8]) -> Option<(State, bool)> {
         let whole = bytes_of(file);
         replace(file, bytes);
@@ -136,8 +139,8 @@ impl History {
         (!contents.found.is_damaged).then_some((state, contents.was_closed))
     }
 
-    /// Checks that the reader tells of a loss, and that what is left is a state that the store once had. So no batch is there in part,
-    /// and no note is there without the records before it.
+    /// Checks that the reader reports any loss, and that what is left is a past state of the store.
+    /// So no batch is partial, and no manifest appears without the records before it.
     fn check(&mut self, file: &Path, bytes: &[u8]) {
         if let Some((state, was_closed)) = self.read_with(file, bytes) {
             assert!(self.states.contains(&state), "{state:?}");
@@ -145,7 +148,7 @@ impl History {
         }
     }
 
-    /// Checks that a flipped bit in a closed store never passes for the end that a power cut takes.
+    /// Checks that a flipped bit in a closed store is never mistaken for a torn tail.
     fn check_flip_after_close(&mut self, file: &Path, bytes: &[u8]) {
         assert_eq!(self.read_with(file, bytes), None);
     }
@@ -239,7 +242,8 @@ proptest! {
         }
     }
 
-    /// The disk has got some blocks after the last sync, but not all. The last batch is a note, which may be whole behind a hole.
+    /// Some blocks after the last fsync have reached the disk, but not all. The last batch is a
+    /// manifest, which may be intact behind a hole.
     #[test]
     fn a_power_cut_takes_nothing_that_was_synced_and_leaves_no_note_without_its_records(
         steps in steps(),
@@ -262,7 +266,7 @@ proptest! {
         prop_assert!(!contents.was_closed && !contents.found.is_damaged);
         prop_assert!(history.states[history.synced..].contains(&(records.clone(), noted)));
 
-        // The hole is no damage later on, and the batches behind it do not come back.
+        // The hole does not count as damage later, and the batches behind it do not come back.
         run(&history.data, &[("later", "1")]);
         records.insert("later".to_owned(), b"1".to_vec());
         let (_, contents, later) = history.data.open();

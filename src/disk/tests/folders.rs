@@ -1,4 +1,4 @@
-//! Which folder a node takes, and what it keeps aside there.
+//! Which store directory a node takes, and what it sets aside there.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -58,7 +58,8 @@ fn a_newcomer_takes_a_free_folder_before_it_creates_one() {
     drop(second);
 }
 
-/// An update has started new containers before it stopped the old ones. Then all are stopped, and start under new names.
+/// A rolling update has started new containers before it stopped the old ones. Then all are
+/// stopped, and restart under new names.
 #[test]
 fn a_newcomer_takes_the_free_folder_that_was_written_last() -> Result<(), Error> {
     let data = Data::new();

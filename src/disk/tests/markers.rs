@@ -1,4 +1,4 @@
-//! Marker files tell the next process of a refused or stalled checkpoint, and of a failed fsync.
+//! Marker files inform the next process of a refused or stalled checkpoint, and of a failed fsync.
 
 use super::*;
 use crate::disk::Refusal;
@@ -58,7 +58,7 @@ fn after_a_failed_fsync_each_process_rewrites_until_a_rewrite_has_ended() -> Res
     store.note_refusal(false);
     drop(store);
 
-    // After a reboot, the bytes that were only in the page cache are gone. That is no damage.
+    // After a reboot, the bytes that were only in the page cache are gone. That is not damage.
     let mut bytes = bytes_of(&data.file(1));
     bytes[durable..].fill(0);
     replace(&data.file(1), bytes);

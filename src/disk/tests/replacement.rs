@@ -1,10 +1,10 @@
-//! A store is replaced, and the old records stay until a note supersedes them.
+//! When a store is replaced, the old records stay until a manifest supersedes them.
 
 use super::*;
 use crate::disk::{old_stores, read_store};
 use crate::protocol::types::ClusterId;
 
-/// A note of that cluster, with that `purged`.
+/// A manifest of that cluster, with that `purged` epoch.
 fn member(cluster: u64, purged: u64) -> Note {
     Note {
         cluster: ClusterId(cluster),
@@ -74,7 +74,7 @@ fn no_number_of_later_sets_deletes_a_store_that_was_set_aside() -> Result<(), Er
     assert_eq!(old(&data), Vec::from_iter(sets));
     drop(store);
 
-    // An operator can put a set back.
+    // An operator can move a set-aside store back.
     fs::rename(data.disk().join("aside-10"), data.dir()).expect("the set moves");
     assert_eq!(data.open().2, records(&[("10", "x")]));
     Ok(())

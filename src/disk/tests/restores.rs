@@ -13,7 +13,8 @@ fn unpack(backup: &BTreeMap<PathBuf, Vec<u8>>) {
     backup.iter().for_each(|(path, bytes)| replace(path, bytes));
 }
 
-/// Does what release 0.2.7 does at a start: it writes the label in its own form, and may write the file of that number.
+/// Does what release 0.2.7 does at a start: it writes the label in its own format, and may create
+/// the log file of that number.
 fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
     let label = format!("statekeeper folder, format 1\nid 01\nnode {node}\n");
     replace(&data.disk().join("folder"), label);
@@ -27,7 +28,8 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
     }
 }
 
-/// Gives that node a store with a note that names it and these peers. Returns the store, which is still locked.
+/// Gives `node` a store whose manifest names it and these peers. Returns the store, which is still
+/// locked.
 fn member(data: &Data, node: &str, peers: &[&str], records: &[(&str, &str)]) -> Store {
     let place = Place::take(data.0.path(), &NodeName::new(node)).expect("a place");
     let seat = |name: &str, folder| Seat {
@@ -80,7 +82,7 @@ fn a_backup_over_another_store_is_refused_though_only_a_head_is_left() -> Result
     store.replace(&note(1), true)?;
     store.begin_rewrite()?;
     drop(store);
-    // A crash between a new head and `newest` is no cause for an alarm.
+    // A crash between writing a new header and `newest` must raise no alarm.
     assert!(!data.open().1.found.is_damaged);
     unpack(&backup);
     assert!(matches!(data.refused(), Error::Mixed(_)));
@@ -113,7 +115,7 @@ fn a_downgrade_and_an_upgrade_raise_no_alarm() -> Result<(), Error> {
         let data = Data::new();
         run(&data, &[("a", "1")]);
         run_earlier_release(&data, node, file);
-        // The first process after the upgrade crashes when it has written a head.
+        // The first process after the upgrade crashes right after it has written a header.
         data.open().0.begin_rewrite()?;
         run(&data, &[("b", "1")]);
         let (_, contents, all) = data.open();

@@ -3,14 +3,14 @@
 use super::*;
 use crate::disk::{Damage, batch::salvage};
 
-/// The damaged files of a store that opens, and its records.
+/// Opens a damaged store, and returns its damaged files and its records.
 fn damaged(data: &Data) -> (Vec<PathBuf>, Records) {
     let (store, contents, all) = data.open();
     assert!(contents.found.is_damaged && store.has_lost() && !contents.was_closed);
     (contents.damage.into_iter().map(|it| it.path).collect(), all)
 }
 
-/// Where the record with that name and data is in a file, with its check.
+/// The byte range of the record with that name and data, including its checksum.
 fn extent(bytes: &[u8], name: &str, data: &str) -> Option<std::ops::Range<usize>> {
     let at = bytes
         .windows(name.len())
@@ -137,7 +137,7 @@ fn a_damaged_frame_without_checks_costs_only_itself() {
     }
     let (_, whole, all) = data.open();
     assert!(!whole.found.is_damaged && !all.is_empty());
-    // The first frame has a note, which later ones replace.
+    // The first frame has a manifest, which later ones supersede.
     let mut bytes = bytes_of(&data.file(1));
     bytes[HEAD_LEN + FRAME_LEN] ^= 1;
     replace(&data.file(1), bytes);
@@ -183,7 +183,8 @@ fn entries_inside_a_state_do_not_pass_for_real_ones() {
     assert_eq!(count, 1);
 }
 
-/// Each of 1,600,000 places begins a note that ends at the same check. To hash them all would take many minutes.
+/// Each of 1,600,000 offsets starts a manifest that ends at the same check. Hashing them all would
+/// take many minutes.
 #[test]
 fn the_search_among_damaged_bytes_is_bounded() {
     let lengths = (0..1_600_000_u32)

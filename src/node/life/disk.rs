@@ -1,4 +1,4 @@
-//! What the end of a node means for its disk.
+//! The disk's share of a graceful shutdown: announces the stop, and writes the final checkpoint.
 
 use std::time::Duration;
 
@@ -14,22 +14,23 @@ use crate::log::warn;
 use crate::protocol::disks::{Ending, Input};
 use crate::protocol::members::Failure;
 
-/// How long the calls that are under way may take before the node says that it stops.
+/// The timeout for calls in progress, after which the node announces its stop.
 const CLIENTS_MAX: Duration = Duration::from_millis(500);
 
-/// Waits until the rules of the disks have come so far with the end of this node.
+/// Waits until the durability rules have reached `ending`, or a later stage of the shutdown.
 pub(super) async fn reached(shared: &Shared, ending: Ending) {
     let mut endings = shared.ending.subscribe();
-    // The sender lives in `shared`.
+    // This cannot fail, because `shared` owns the sender.
     let _ = endings.wait_for(|it| *it >= Some(ending)).await;
 }
 
-/// Whether all members stop together.
+/// Whether this is a full shutdown, in which all members stop together.
 pub(super) fn stop_together(shared: &Shared) -> bool {
     *shared.ending.borrow() == Some(Ending::Together)
 }
 
-/// Tells the members that this node stops. Returns if they do not all stop, so that this node has to hand over.
+/// Announces to the members that this node is stopping. Returns only if this is no full shutdown,
+/// so that this node has to hand over.
 pub(super) async fn announce(shared: &Shared) {
     let answered = async {
         while shared.parts.iter().any(|part| part.load.clients() > 0) {
@@ -43,8 +44,9 @@ pub(super) async fn announce(shared: &Shared) {
     let _ = endings.wait_for(|it| *it == Some(Ending::HandsOver)).await;
 }
 
-/// Writes the last cut of a node that nobody reaches any more, and sets the records aside if it has left for good. Returns why the
-/// node has stopped: a leave has failed if neither this disk nor another node has everything.
+/// Writes the final checkpoint of a node that is no longer reachable, and sets the records aside if
+/// it has left for good. Returns why the node has stopped: a leave has failed if neither this disk
+/// nor another node has everything.
 pub(super) async fn close(
     shared: &Shared,
     why: Stopped,
@@ -54,7 +56,8 @@ pub(super) async fn close(
     let Some(writer) = shared.writer() else {
         return why;
     };
-    // A node that serves alone has no other end of its lease, and must answer nothing after its last cut.
+    // Nothing else ends the lease of a solo node, and it must answer no call after its final
+    // checkpoint.
     shared.lease.end();
     let has_heirs = shared.info.borrow().members.len() > 1
         && !shared.standings.borrow().1.is_empty()

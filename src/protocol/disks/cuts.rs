@@ -1,20 +1,27 @@
-//! Orders the cuts of this node's disk. A *cut* has the latest version of all that has changed since the cut before, and a note.
+//! Schedules the checkpoints of this node's disk. A *checkpoint* is incremental: it has the latest
+//! version of each record that has changed since the previous one, and a manifest.
 //!
-//! Rule: **Cuts** (disks).
+//! Rule: **Checkpoints** (durability).
 //!
-//! - *One cut at a time.* What changes meanwhile stays marked in the parts. So no queue grows while a disk hangs.
-//! - *A newcomer replaces its store.* It joins a cluster that has gone on without it, and its old records may be of actors that were
-//!   deleted since. They become a *previous* store, which is deleted when the new one has all its copies. If the cluster may lack some of
-//!   the records, they are set aside, and only an operator deletes them.
-//! - *A node writes nothing before it is a member*, since the folder may be needed as it is. In a view that waits for folders, a node
-//!   that has its memory writes one more cut. Then it reads, and writes nothing until the view goes on: the parts take what was read
-//!   for what the disk has.
-//! - *A disk that takes nothing for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it, and the other notes say that it is behind. It
-//!   counts again when it has caught up.
-//! - *A late cut leaves a mark in the store*, so that a cold start knows that more than the last second is missing.
-//! - *A pause of the process does not count against its disk.* The node has changed nothing meanwhile, and its last cut is still needed.
+//! - *One checkpoint at a time.* Records that change meanwhile stay marked as dirty in the shards.
+//!   So no queue grows while a disk hangs.
+//! - *A newcomer replaces its store.* It joins a cluster that has continued without it, and its old
+//!   records may belong to actors that were deleted since. They become a *previous* store, which is
+//!   deleted when the new one has all its copies. If the cluster may lack some of the records, they
+//!   are set aside, and only an operator deletes them.
+//! - *A node writes nothing before it is a member*, because the store may be needed as it is. In a
+//!   view that waits for stores, a node that still has its memory writes one more checkpoint. Then
+//!   it reads its store, and writes nothing until the recovery: the shards assume that the disk has
+//!   exactly what was read.
+//! - *A disk that completes no checkpoint for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it,
+//!   and the other members' manifests record that it is behind. It counts again when it has caught
+//!   up.
+//! - *A stalled checkpoint leaves a marker in the store*, so that a cold start knows that more than
+//!   the last second is missing.
+//! - *A pause of the process does not count against its disk.* The node has changed nothing
+//!   meanwhile, and its final checkpoint is still needed.
 //!
-//! [`Cuts`] owns the next note, and knows the one on the disk.
+//! [`Cuts`] owns the next manifest, and tracks the durable one.
 
 use super::interface::{Cut, Effect};
 use super::note::{Folder, Found, Note, Seat};
@@ -23,38 +30,41 @@ use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Millis, NodeId};
 use crate::protocol::view::{Restored, View};
 
-/// The time from one regular cut to the next. With a tick, the cut itself and its sync, a change is on disk within a second.
+/// The checkpoint interval. Including a tick, the write and its fsync, a change is durable within a
+/// second.
 const EVERY: Millis = Millis(380);
 
-/// After this time, a cut that is still under way is late.
+/// The stall timeout: a checkpoint that takes longer is marked as stalled.
 const STALLED_AFTER: Millis = Millis(3_000);
 
-/// After this time without a complete cut, a disk is given up.
+/// The timeout after which a disk that has completed no checkpoint is given up.
 pub const GIVEN_UP_AFTER: Millis = Millis(10_000);
 
-/// This node's folder, and its cuts.
+/// This node's store, and the state of its checkpoints.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Cuts {
-    /// Has the note for the next cut.
+    /// Contains the manifest for the next checkpoint.
     folder: Folder,
-    /// The note on the disk.
+    /// The durable manifest.
     written: Note,
-    /// The number of the last cut that was ordered, and when that was.
+    /// The number of the last requested checkpoint, and the time of the request.
     ordered: (u64, Millis),
     is_under_way: bool,
-    /// Whether the next cut begins as soon as it can.
+    /// Whether the next checkpoint starts as soon as possible.
     is_hurried: bool,
-    /// The number of the last complete cut.
+    /// The number of the last complete checkpoint.
     complete: u64,
-    /// When that cut was ordered.
+    /// When that checkpoint was requested.
     complete_at: Millis,
-    /// When the first cut since then was ordered, plus the time for which the process was paused since.
+    /// When the first checkpoint after it was requested, shifted by the pauses of the process
+    /// since.
     tried_at: Option<Millis>,
     has_failed: bool,
-    /// Whether the cut that is under way is late.
+    /// Whether the checkpoint in progress has stalled.
     is_stalled: bool,
     is_given_up: bool,
-    /// While the view waits for folders: since when, and the last cut before the folder is read.
+    /// While the view waits for stores: since when, and the last checkpoint to request before the
+    /// store is read.
     waits: Option<(Millis, u64)>,
     has_ordered_read: bool,
     /// See [`Cut::released`].
@@ -83,7 +93,7 @@ impl Cuts {
         }
     }
 
-    /// Takes a view that neither waits for folders nor goes on from them.
+    /// Handles an ordinary view, which neither waits for stores nor recovers from them.
     pub(super) fn enter(
         &mut self,
         now: Millis,
@@ -101,12 +111,13 @@ impl Cuts {
         } else if !self.is_attached() {
             self.note_mut().purged = view.epoch;
         }
-        // Once the others have heard of this change, they do not take an empty folder for that of a member that has just come.
+        // Bump the counter on joining. Peers that saw it then treat an empty store as wiped, not as
+        // new.
         self.note_mut().changes += u64::from(!self.is_attached());
         self.attach(now, view);
     }
 
-    /// Takes the first view that waits for folders.
+    /// Handles the first view that waits for stores.
     pub(super) fn wait(&mut self, now: Millis) {
         let last = if self.is_attached() { self.hurry() } else { 0 };
         (self.waits, self.has_ordered_read) = (Some((now, last)), false);
@@ -117,7 +128,8 @@ impl Cuts {
         self.folder.is_read = Some(found.is_some());
         let Some(mut found) = found else { return };
         if self.is_attached() {
-            // The memory knows later views than the disk, but only the disk knows what it has dropped.
+            // The manifest in memory has the later views, but only the one on disk says what the
+            // disk has purged.
             let (purged, begun) = (found.note.purged, found.note.begun);
             found.note = Note {
                 purged,
@@ -128,7 +140,7 @@ impl Cuts {
         self.folder.found = *found;
     }
 
-    /// Takes the view that goes on from the folders.
+    /// Handles the view that recovers from the stores.
     pub(super) fn restore(
         &mut self,
         now: Millis,
@@ -142,14 +154,16 @@ impl Cuts {
             let may_be_needed = restored.is_lossy || self.note().predates_loss(view);
             self.clear(view, may_be_needed, out);
         } else if restored.is_lossy {
-            // An outdated store counts by an operator's word. It must not need that word again at the next cold start.
+            // An operator has allowed an outdated store to be used. The next cold start must not
+            // need that decision again.
             self.note_mut().purged = Epoch(view.epoch.0.saturating_sub(1));
         }
         if restored.behind.contains(me) {
-            // Its next cut must not make it look like a folder that has all its copies.
+            // The next checkpoint must not make this store look as if it had all its copies.
             self.note_mut().begun = view.epoch;
         }
-        // Copies of the folder from before will not count, even if no record changes. So they must be known as old ones.
+        // Earlier copies of the store become unusable, even if no record changes. Bump the counter,
+        // so that they are recognised as old.
         self.note_mut().changes += 1;
         self.attach(now, view);
         out.push(Effect::Restore {
@@ -160,18 +174,19 @@ impl Cuts {
         });
     }
 
-    /// Ends the cuts, since this life of the node is over.
+    /// Stops the checkpoints, because this incarnation has ended.
     pub(super) fn detach(&mut self) {
         (self.folder.has_memory, self.folder.is_read) = (false, None);
         (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
     }
 
-    /// Takes a pause of the process off the time for which the disk has taken nothing.
+    /// Excludes a pause of the process from the disk's timeouts.
     pub(super) fn on_pause(&mut self, pause: Millis) {
         self.tried_at = self.tried_at.map(|at| at + pause);
     }
 
-    /// Marks the store if its cut is late, and gives the disk up if it has taken nothing for too long.
+    /// Checks the timeouts: marks the store if its checkpoint has stalled, and gives the disk up if
+    /// none has completed for too long.
     pub(super) fn look_at_clock(&mut self, now: Millis, out: &mut Vec<Effect>) {
         let began = self.ordered.1.max(self.tried_at.unwrap_or_default());
         let is_late = self.is_under_way && now - began >= STALLED_AFTER;
@@ -180,10 +195,11 @@ impl Cuts {
         }
         if !self.is_given_up && self.tried_at.is_some_and(|at| now - at >= GIVEN_UP_AFTER) {
             self.is_given_up = true;
-            // The others now expect one change more than the disk has. Any complete cut brings it.
+            // The others now expect one change more than the disk has. Any complete checkpoint
+            // provides it.
             self.note_mut().changes = self.written.changes + 1;
         }
-        // A disk that is full can be read. One that hangs must not hold up the cluster.
+        // A full disk can still be read. A hung one must not hold up the cluster.
         if self.is_given_up
             && self
                 .waits
@@ -193,7 +209,8 @@ impl Cuts {
         }
     }
 
-    /// Orders the next cut or the reading if it is due. Returns whether a cut was. `is_wanted`: whether another member waits for it.
+    /// Requests the next checkpoint, or the read of the store, if it is due. Returns whether a
+    /// checkpoint was requested. `is_wanted`: another member waits for it.
     pub(super) fn order(&mut self, now: Millis, is_wanted: bool, out: &mut Vec<Effect>) -> bool {
         let (number, at) = self.ordered;
         if self.waits.is_some_and(|(_, last)| number >= last) {
@@ -217,7 +234,7 @@ impl Cuts {
         true
     }
 
-    /// Notes that the last cut is on disk, and returns its number.
+    /// Records that the last checkpoint is durable, and returns its number.
     pub(super) fn on_written(&mut self, note: Note, has_records: bool) -> u64 {
         let found = &mut self.folder.found;
         (found.has_records, found.has_refused) = (found.has_records || has_records, false);
@@ -234,18 +251,18 @@ impl Cuts {
         (self.is_under_way, self.has_failed) = (false, true);
     }
 
-    /// Makes the next cut begin as soon as it can, and returns its number.
+    /// Makes the next checkpoint start as soon as possible, and returns its number.
     pub(super) fn hurry(&mut self) -> u64 {
         self.is_hurried = true;
         self.ordered.0 + 1
     }
 
-    /// Lets the disk remove the records that were dropped before the cut of that number began.
+    /// Lets the disk remove the records that were dropped before that checkpoint began.
     pub(super) fn release(&mut self, cut: u64) {
         self.released = cut;
     }
 
-    /// Whether the cut of that number is on disk, or a later one.
+    /// Whether that checkpoint or a later one is durable.
     pub(super) fn has_written(&self, cut: u64) -> bool {
         self.complete >= cut
     }
@@ -254,7 +271,7 @@ impl Cuts {
         &self.folder
     }
 
-    /// The note for the next cut.
+    /// The manifest for the next checkpoint.
     pub(super) fn note(&self) -> &Note {
         self.folder.note()
     }
@@ -263,12 +280,12 @@ impl Cuts {
         &mut self.folder.found.note
     }
 
-    /// The note on the disk.
+    /// The durable manifest.
     pub(super) fn written(&self) -> &Note {
         &self.written
     }
 
-    /// Whether the folder follows the memory of this life.
+    /// Whether the store mirrors the memory of this incarnation.
     pub(super) fn is_attached(&self) -> bool {
         self.folder.has_memory
     }
@@ -280,7 +297,8 @@ impl Cuts {
     pub(super) fn progress(&self, now: Millis) -> Progress {
         let is_mine =
             |seat: &Seat| seat.folder == Some(self.folder.id) && seat.life.incarnation == self.life;
-        // Until its first cut, the disk has nothing of this life. If the others expected something, they would count the folder as lost.
+        // Until its first checkpoint, the disk has nothing of this incarnation. If the others
+        // expected any changes, they would count the store as lost.
         let is_expected = self.is_given_up || self.written.seats.iter().any(is_mine);
         Progress {
             behind: now - self.complete_at,
@@ -294,7 +312,7 @@ impl Cuts {
         }
     }
 
-    /// Names the life whose memory the cuts write.
+    /// Sets the incarnation whose memory the checkpoints write.
     pub(super) fn set_life(&mut self, me: &NodeId) {
         self.life = me.incarnation;
     }

@@ -1,4 +1,4 @@
-//! What [`Disks`](super::Disks) and its driver say to each other.
+//! The inputs and effects between the durability rules ([`Disks`](super::Disks)) and their driver.
 
 use super::note::{Found, Note};
 use crate::protocol::types::{Epoch, Kind, Millis, NodeName};
@@ -6,91 +6,100 @@ use crate::protocol::types::{Epoch, Kind, Millis, NodeName};
 /// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
-    /// The answer to [`Effect::Read`]. None if the folder cannot be read.
+    /// The response to [`Effect::Read`]. None if the store cannot be read.
     Read(Option<Box<Found>>),
-    /// The last cut is on disk.
+    /// The last checkpoint is durable.
     Written(Box<Written>),
-    /// The last cut is not on disk, or not all of it. The next cut makes up for it.
+    /// The last checkpoint has failed, wholly or in part. The next one makes up for it.
     NotWritten,
-    /// Clients wait until their answers are on disk. The next such input follows the [`Effect::Sure`] that answers this one.
+    /// A batch of clients waits until their replies are durable. The next batch follows the
+    /// [`Effect::Sure`] that answers this one.
     Sure {
-        /// The epoch in which the first of their calls was made.
+        /// The epoch of the earliest call in the batch.
         since: Epoch,
     },
-    /// This node is told to stop, and its clients have their answers. [`Effect::End`] says how it goes on.
+    /// This node was told to stop, and has answered its clients. [`Effect::End`] says how to
+    /// proceed.
     Stopping,
-    /// The answer to [`Effect::AwaitQuiet`].
+    /// The response to [`Effect::AwaitQuiet`].
     Quiet,
-    /// An operator wants all members to stop.
+    /// An operator requests a full shutdown.
     StopAll,
 }
 
-/// What a cut has brought to the disk.
+/// The result of a successful checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Written {
-    /// The note that the disk has now: see [`Cut::written`].
+    /// The manifest that is durable now: see [`Cut::written`].
     pub note: Note,
-    /// Whether the cut had records.
+    /// Whether the checkpoint contained records.
     pub has_records: bool,
-    /// Whether the disk still has records that the memory has dropped.
+    /// Whether the disk still has records that were dropped from memory.
     pub holds_removals: bool,
 }
 
-/// An action for the driver. The disk carries out its actions in their order.
+/// An action for the driver. Disk actions are executed in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
-    /// Read all records into a stock for each part, and answer with [`Input::Read`].
+    /// Read all records, grouped by shard, and respond with [`Input::Read`].
     Read,
-    /// Have each part take its stock with the next view.
+    /// Have each shard load its recovered records with the next view.
     Restore {
-        /// Whether the records of the disk count. If not, the stocks are dropped.
+        /// Whether to use the records of the current store. If not, they are dropped.
         has_disk: bool,
-        /// Whether the records of the previous stores count.
+        /// Whether to use the records of the previous stores.
         has_previous: bool,
-        /// Whether what the parts have in memory counts.
+        /// Whether to keep what the shards have in memory.
         has_memory: bool,
-        /// The server types that must not come back from a disk.
+        /// The actor types that must not be restored from a disk.
         off_disk: Vec<Kind>,
     },
-    /// Begin a new store with this note, and keep the old one as a previous store. Nothing else is written before that has succeeded.
+    /// Start a new store with this manifest, and keep the old one as a previous store. Nothing else
+    /// is written until that has succeeded.
     Clear {
-        /// The note of the new store.
+        /// The manifest of the new store.
         note: Box<Note>,
-        /// Whether the cluster may lack some of the records. Then they are set aside, and no note [supersedes](Note::supersedes_previous) them.
+        /// Whether the cluster may lack some of the old records. Then they are set aside, and no
+        /// manifest [supersedes](Note::supersedes_previous) them.
         sets_aside: bool,
     },
-    /// Write what has changed, then the note, and sync. The answer is [`Input::Written`] or [`Input::NotWritten`].
+    /// Write the dirty records, then the manifest, and fsync. Respond with [`Input::Written`] or
+    /// [`Input::NotWritten`].
     Cut(Box<Cut>),
-    /// The cut that is under way is late. Mark the store as one that lacks changes, without waiting for that cut.
+    /// The checkpoint in progress has stalled. Mark the store as lacking changes, without waiting
+    /// for that checkpoint.
     Stalled,
-    /// Tell the parts that no disk can bring back a copy from before this epoch.
+    /// Notify the shards that no disk can bring back a copy from before this epoch.
     Purged(Epoch),
-    /// Whether the answers of the last [`Input::Sure`] are on disk. If not, nobody knows whether they will be.
+    /// Whether the replies of the last [`Input::Sure`] are durable. If not, it is unknown whether
+    /// they will be.
     Sure(bool),
-    /// Have the parts ring no more timers, wait until each has been quiet, and answer with [`Input::Quiet`].
+    /// Have the shards stop firing timers, wait until each has drained its casts, and respond with
+    /// [`Input::Quiet`].
     AwaitQuiet,
-    /// Go on with the end of this node.
+    /// Proceed with the shutdown of this node.
     End(Ending),
 }
 
-/// The order to write one cut.
+/// The request to write one checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cut {
-    /// Counts the cuts of this process, from 1.
+    /// The sequence number of the checkpoint in this process, from 1.
     pub number: u64,
-    /// The incarnation whose memory is written. A part that is in another life writes nothing.
+    /// The incarnation whose memory is written. A shard of another incarnation writes nothing.
     pub life: u64,
-    /// The disk removes the records that were dropped before the cut of this number began.
+    /// The disk removes the records that were dropped before the checkpoint of this number began.
     pub released: u64,
-    /// The note that ends the cut.
+    /// The manifest that ends the checkpoint.
     pub note: Note,
 }
 
 impl Cut {
-    /// What the disk tells when the cut is written.
+    /// The result to report when this checkpoint is durable.
     pub fn written(&self, has_records: bool, holds_removals: bool) -> Written {
         let mut note = self.note.clone();
-        // If a new note counted as a change, each disk would tell the others of it, and they would never come to rest.
+        // If a new manifest alone counted as a change, each disk would report it to the others, and
+        // they would never become idle.
         note.changes += u64::from(has_records);
         Written {
             note,
@@ -100,28 +109,30 @@ impl Cut {
     }
 }
 
-/// How a node ends.
+/// How a node shuts down.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Ending {
-    /// Some members go on, so this node hands over.
+    /// Some members keep running, so this node hands over.
     HandsOver,
-    /// An operator stops all members. This node must take no more calls, and then give [`Input::Stopping`].
+    /// A full shutdown was requested. This node must accept no more calls, and then send
+    /// [`Input::Stopping`].
     Ordered,
-    /// All members stop. This node answers nobody any more, hands nothing over, and writes its last cut.
+    /// All members stop. This node answers no more calls, hands nothing over, and writes its final
+    /// checkpoint.
     Together,
 }
 
-/// How far the disk of one member is.
+/// The status of one member's disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Standing {
     /// The member.
     pub node: NodeName,
-    /// The disk has all changes that are older than this. None if the member has no folder.
+    /// The lag: all changes older than this are durable. None if the member has no store.
     pub behind: Option<Millis>,
-    /// When that was so, by the clock of this node.
+    /// When the lag was computed, by this node's clock.
     pub at: Millis,
-    /// Whether the disk has all copies that the view has brought to its node.
+    /// Whether the disk has all copies that the view has placed on its node.
     pub has_all: bool,
-    /// Whether the disk has taken nothing for so long that nobody waits for it.
+    /// Whether the disk has completed no checkpoint for so long that nobody waits for it.
     pub is_given_up: bool,
 }

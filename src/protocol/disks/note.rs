@@ -1,7 +1,8 @@
-//! What a folder says of itself. Each cut ends with a note, so the disk has what its last note says.
+//! The manifest: the metadata of a store. Each checkpoint ends with one, so the last manifest
+//! describes what the disk has.
 //!
-//! A note is part of the format on disk, and of greetings. It has no rule of its own: `settling.rs` advances its epochs, and `roll.rs`
-//! compares the notes of several folders.
+//! The manifest belongs to the on-disk format and to the hello message. It has no rule of its own:
+//! `settling.rs` advances its epochs, and `roll.rs` compares the manifests of several stores.
 
 use std::sync::Arc;
 
@@ -15,98 +16,105 @@ use crate::protocol::site::Site;
 use crate::protocol::types::{ClusterId, Epoch, FolderId, Kind, Mark, Member, NodeId};
 use crate::protocol::view::View;
 
-/// The most seats of a note. At this limit, the note forgets the member that has left first.
+/// The maximum number of member entries in a manifest. Beyond it, the member that left first is
+/// dropped.
 pub(crate) const SEATS_MAX: usize = 2_048;
 
-/// The most names of server types in a note. Further ones are not noted.
+/// The maximum number of actor type names in a manifest. Further ones are not recorded.
 const TYPES_MAX: usize = 1_024;
 
-/// Where a folder stands in the history of its cluster. The default is that of a folder that was never in a cluster.
+/// A store's position in the history of its cluster. The default describes a store that was never
+/// in a cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Note {
     /// The cluster that the records belong to.
     pub cluster: ClusterId,
-    /// The latest view of its node that did not wait for folders.
+    /// The epoch of its node's latest view that did not wait for stores.
     pub epoch: Epoch,
-    /// How many backups each server had in that view.
+    /// How many backups each actor had in that view.
     pub backups: u64,
-    /// The members of the base, and all members since.
+    /// Members of the base view, and all who joined later.
     pub seats: Vec<Seat>,
-    /// The latest view whose copies were on all disks.
+    /// The *base*: the latest view whose copies were durable on all disks.
     pub base: Epoch,
-    /// The records of a folder count only if it was purged in this epoch or later.
+    /// The GC epoch. A store is restored only if it was purged in this epoch or later.
     pub horizon: Epoch,
-    /// The folder has no copy that was outdated when this epoch began.
+    /// The store has no copy that was already outdated when this epoch began.
     pub purged: Epoch,
-    /// The epoch in which the folder was emptied last.
+    /// The epoch in which the store was last emptied.
     pub begun: Epoch,
-    /// Grows with each cut that has records, when its node joins, and when the cluster goes on from its folders.
+    /// The change counter. It grows with each checkpoint that has records, when the node joins, and
+    /// when the cluster recovers from its stores.
     pub changes: u64,
-    /// The names of all server types that a member has hosted. Records have only their hashes.
+    /// The names of all actor types that a member has hosted. Records have only their hashes.
     pub types: Vec<SmolStr>,
-    /// The server types that stay off the disk.
+    /// The actor types that are not persisted.
     pub off_disk: Vec<Kind>,
-    /// The possible losses that its node tells of, each with its epoch and the members that have vanished.
+    /// The possible losses that the node reports, each with its epoch and the members that have
+    /// vanished.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub losses: Vec<Loss>,
-    /// The outages of its view.
+    /// The open outages of the view.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub outages: Vec<Outage>,
 }
 
-/// One life of a member, as a note remembers it.
+/// A member's incarnation, as recorded in the manifest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Seat {
-    /// The life.
+    /// The incarnation.
     pub life: NodeId,
-    /// Where it listened.
+    /// Its listen address.
     pub addr: Arc<str>,
-    /// Its folder, if it had one.
+    /// Its store, if it had one.
     pub folder: Option<FolderId>,
     /// Where it ran.
     pub site: Option<Site>,
     /// The last epoch in which it was a member.
     pub until: Epoch,
-    /// Its folder is up to date only if it has at least so many [`Note::changes`].
+    /// Its store is up to date only if its [`Note::changes`] are at least this.
     pub changes: u64,
-    /// Whether its disk was given up. Then the folder lacks changes, although it is the right one.
+    /// Whether its disk was given up. Then the store lacks changes, although it is not an old copy.
     pub was_given_up: bool,
 }
 
-/// What a reader finds in a folder, beside the records.
+/// What a reader finds in a store, apart from the records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Found {
-    /// The last note.
+    /// The last manifest.
     pub note: Note,
-    /// The latest generation of a record. A cut that a power cut has torn may have a later one than the note knows.
+    /// The latest generation of any record. After a power loss, a torn checkpoint may have a later
+    /// one than the manifest's epoch.
     pub generation: Epoch,
     /// Whether there is any record.
     pub has_records: bool,
-    /// Whether the disk has refused the last cut. Then its node may have been in later views than the note knows.
+    /// Whether the last checkpoint failed or stalled. Then the node may have been in later views
+    /// than the manifest records.
     pub has_refused: bool,
     /// Whether some entries cannot be read. One of them may have removed a record, so the store could revive a deleted actor.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub is_damaged: bool,
-    /// The least [`Note::purged`] of the previous stores, which this one replaces. A damaged one counts as 0. None if they have no records.
+    /// The least [`Note::purged`] of the previous stores, which this one replaces. A damaged one
+    /// counts as 0. None if they have no records.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub previous: Option<Epoch>,
 }
 
-/// A node's folder, as the node shows it to the others.
+/// A node's store, as the node describes it to the others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Folder {
-    /// Names the folder, whichever node has it.
+    /// Identifies the store, whichever node uses it.
     pub id: FolderId,
-    /// What it has.
+    /// The summary of its contents.
     pub found: Found,
-    /// Whether the node has not stopped since its last view, and still has its memory.
+    /// Whether the node has kept running since its last view, and still has its memory.
     pub has_memory: bool,
-    /// Whether the node has read the records. None while it has not tried, or still reads.
+    /// Whether the node could read the records. None until it has finished trying.
     pub is_read: Option<bool>,
 }
 
 impl Folder {
-    /// The folder of a node that starts.
+    /// The store of a starting node.
     pub fn new(id: FolderId, found: Found) -> Self {
         Self {
             id,
@@ -116,48 +124,51 @@ impl Folder {
         }
     }
 
-    /// Its last note.
+    /// The last manifest of the store.
     pub fn note(&self) -> &Note {
         &self.found.note
     }
 
-    /// Whether it has records of that cluster.
+    /// Whether the store has records of that cluster.
     pub fn has_records_of(&self, cluster: ClusterId) -> bool {
         self.found.has_records && self.note().is_of(cluster)
     }
 }
 
 impl Note {
-    /// The view of the note. None if the folder was never in a cluster.
+    /// The cluster and epoch of the manifest's view. None if the store was never in a cluster.
     pub fn mark(&self) -> Option<Mark> {
         let (epoch, cluster) = (self.epoch, self.cluster);
         (epoch > Epoch(0)).then_some(Mark { epoch, cluster })
     }
 
-    /// Whether the folder was in that cluster.
+    /// Whether the store was last in that cluster.
     pub fn is_of(&self, cluster: ClusterId) -> bool {
         self.mark().is_some_and(|mark| mark.cluster == cluster)
     }
 
-    /// Whether the previous stores may be deleted once this note is durable: all copies of its view are on the disks, and no loss is open
-    /// that was found since this store began.
+    /// Whether the previous stores may be deleted once this manifest is durable: all copies of its
+    /// view are on the disks, and no open loss was detected since this store began.
     pub fn supersedes_previous(&self) -> bool {
         self.base == self.epoch && self.losses.iter().all(|(epoch, _)| *epoch < self.begun)
     }
 
-    /// Whether the cluster of `view` may have gone on without some records of this store: it has had a possible loss since.
+    /// Whether the cluster of `view` may have continued without some records of this store, because
+    /// it has had a possible loss since.
     pub fn predates_loss(&self, view: &View) -> bool {
         let open = view.losses().iter().map(|(epoch, _)| *epoch);
         !self.is_of(view.cluster) || self.epoch < open.fold(view.lost_at(), Epoch::max)
     }
 
-    /// Whether `view` follows from the view of this note by agreement alone, without a cold start that lacked this store.
+    /// Whether `view` follows from this manifest's view by agreement alone, without a cold start
+    /// that lacked this store.
     pub fn leads_to(&self, view: &View) -> bool {
         let restored = view.restored().map_or(Epoch(0), |it| it.epoch);
         (restored..=view.epoch).contains(&self.epoch) && !view.epoch.is_after_loss(self.epoch)
     }
 
-    /// Whether this note proves that the cluster of `view` has started from old copies of its stores, and without this one.
+    /// Whether this manifest proves that the cluster of `view` has started from old copies of its
+    /// stores, and without this store.
     pub fn is_ahead_of(&self, view: &View) -> bool {
         let had = view.restored().map_or(&[][..], |it| &it.changes);
         let had_more = |seat: &Seat| {
@@ -168,12 +179,12 @@ impl Note {
         self.is_of(view.cluster) && !self.leads_to(view) && self.seats.iter().any(had_more)
     }
 
-    /// The members of its view.
+    /// The members of the manifest's view.
     pub fn members(&self) -> impl Iterator<Item = &Seat> {
         self.seats.iter().filter(|seat| seat.until == self.epoch)
     }
 
-    /// The note of the same folder, if it is emptied in that view.
+    /// The manifest that this store gets if it is emptied in `view`.
     #[must_use]
     pub fn emptied_in(&self, view: &View) -> Self {
         let mut note = Self {
@@ -192,7 +203,7 @@ impl Note {
         note
     }
 
-    /// Notes a view that does not wait for folders.
+    /// Records a view that does not wait for stores.
     pub fn enter(&mut self, view: &View) {
         (self.cluster, self.epoch, self.backups) = (view.cluster, view.epoch, view.terms.backups);
         for member in &view.members {
@@ -208,13 +219,14 @@ impl Note {
         self.learn_types(view);
     }
 
-    /// Notes that the copies of its view are on all disks. The members before that view have nothing that these lack.
+    /// Makes the manifest's view the base, because its copies are on all disks. Earlier members
+    /// have nothing that these disks lack, so their entries are dropped.
     pub fn settle(&mut self) {
         self.base = self.epoch;
         self.seats.retain(|seat| seat.until >= self.base);
     }
 
-    /// Notes how far the disk of a member is. A newcomer learns the horizon in this way.
+    /// Records the progress of a member's disk. A newcomer learns the GC epoch in this way.
     pub fn hear(&mut self, from: &NodeId, progress: &Progress) {
         if progress.noted == self.epoch {
             self.horizon = self.horizon.max(progress.horizon.min(self.epoch));
@@ -225,7 +237,8 @@ impl Note {
         }
     }
 
-    /// Only the hosts of a type say whether it stays off the disk. While none of them is a member, their last word holds.
+    /// Only the hosts of a type declare whether it is persisted. While no host is a member, the
+    /// last declaration holds.
     fn learn_types(&mut self, view: &View) {
         let hosted = || view.members.iter().flat_map(|it| it.hosts.names());
         for name in hosted() {

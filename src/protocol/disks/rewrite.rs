@@ -1,28 +1,31 @@
-//! Decides when the old files of a folder may go. A disk only appends, so old versions pile up. In a *rewrite* the parts write each of
-//! their records once more, some in each cut, and then the files from before are deleted.
+//! Log compaction: decides when the old files of a store may be deleted. The store only appends, so
+//! old versions pile up. In a *compaction* the shards write all their records again, some in each
+//! checkpoint, and then the earlier files are deleted.
 //!
-//! Rule: **Rewrite** (disks).
+//! Rule: **Compaction** (durability).
 //!
-//! The old files also have the records that the memory has dropped, and that the disk must keep for a while: see `settling.rs`. So a
-//! rewrite ends only when all that was dropped before its last record may go.
+//! The old files also have records that were dropped from memory, and that the disk must keep for a
+//! while: see `settling.rs`. So a compaction ends only when everything that was dropped before its
+//! last record may be removed.
 //!
-//! [`Rewrite`] owns how far one rewrite is. The thread that writes the disk drives it.
+//! [`Rewrite`] owns the progress of one compaction. The writer thread drives it.
 
 use crate::protocol::engine::{CutEnd, Walk};
 
-/// How much of its table a part walks in one cut: see [`Walk::steps`].
+/// Throttles compaction: how much of its table a shard walks per checkpoint. See [`Walk::steps`].
 const STEPS: usize = 128 * 1024;
 
-/// A rewrite that is under way.
+/// A compaction in progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Rewrite {
     walk: Walk,
-    /// The cut in which the last part wrote its last record.
+    /// The checkpoint in which the last shard wrote its last record.
     walked: Option<u64>,
 }
 
 impl Rewrite {
-    /// Begins a rewrite with the cut of that number. If the files lack records, it `is_urgent`, and that cut has all of them.
+    /// Begins a compaction with that checkpoint. It `is_urgent` if the files lack records: then
+    /// this one checkpoint writes all of them.
     pub fn begin(cut: u64, is_urgent: bool) -> Self {
         let steps = if is_urgent { usize::MAX } else { STEPS };
         Self {
@@ -31,17 +34,18 @@ impl Rewrite {
         }
     }
 
-    /// What the parts have to walk in the next cut.
+    /// What the shards have to walk in the next checkpoint.
     pub fn walk(&self) -> Walk {
         self.walk
     }
 
-    /// Takes how the parts have ended the cut of that number, which is on disk. Returns whether the old files may go.
+    /// Handles the shards' results of that checkpoint, which is durable. Returns whether the old
+    /// files may be deleted.
     pub fn ends_with(&mut self, cut: u64, ends: &[CutEnd]) -> bool {
         let has_walked = ends.iter().all(|end| end.has_walked);
         self.walked = has_walked.then(|| self.walked.unwrap_or(cut));
         let oldest = ends.iter().filter_map(|end| end.oldest_held).min();
-        // What is dropped during a cut belongs to the next one.
+        // A record that is dropped during a checkpoint belongs to the next one.
         self.walked
             .is_some_and(|walked| oldest.is_none_or(|oldest| oldest > walked + 1))
     }

@@ -1,24 +1,28 @@
-//! Compares the notes of the folders that are there: whose records count, who is missing, and whether something may be lost.
+//! Plans the recovery from disk. It compares the manifests of the stores that are present, to
+//! decide which stores are restored, who is missing, and whether data may be lost.
 //!
-//! Rule: **Roll** (disks).
+//! Rule: **Recovery plan** (durability).
 //!
-//! Generation and version order the copies of a server, so the records of any folders can be put together. Only a deleted server
-//! would come back, if its blank is gone. Hence:
+//! Generation and version order the copies of an actor, so the records of any stores can be merged.
+//! The only danger is that a deleted actor returns because its tombstone is gone. Hence:
 //!
-//! - *Records count if their folder was purged at the latest horizon, or later.* The memory of a node that has not stopped counts if
-//!   its view is that late.
-//! - *After a loss, all records count*, also those of outdated, damaged and previous stores: an old state is better than none. They
-//!   could revive deleted actors, so the cold start waits for an operator.
-//! - *The members of the latest view are waited for*, since each may have the last changes. A member is known by its folder. A folder
-//!   that has fewer changes than the others remember is an old copy, and is not the one that they wait for.
-//! - *A loss is counted from the base*, not from the latest view: a member that was voted out a moment before the power went had
-//!   copies that no other disk has got yet. If something would be lost, such members are waited for, too.
-//! - *A folder whose disk has refused its last cut counts towards a loss like a missing one.* Its node may have gone on for hours, in
-//!   views that no folder here knows.
-//! - *The latest note has the open losses and outages.* An outage ends when all its stores are there with all their copies, and goes on
-//!   otherwise.
+//! - *Restore only from stores that were purged at the latest GC epoch, or later.* The memory of a
+//!   node that has kept running is used if its view is at least that late.
+//! - *After a loss, all records are used*, even those of outdated, damaged and previous stores: an
+//!   old state is better than none. They could revive deleted actors, so the cold start waits for
+//!   an operator.
+//! - *Wait for the members of the latest view*, because each may have the last changes. A member is
+//!   identified by its store. A store with a lower change counter than the others have recorded is
+//!   an old copy, and not the awaited one.
+//! - *A loss is counted from the base view*, not from the latest one: a member that was evicted
+//!   just before the power loss had copies that no other disk has yet. If data would be lost, wait
+//!   for such members too.
+//! - *A store whose last checkpoint failed counts towards a loss like a missing one.* Its node may
+//!   have kept running for hours, in views that no store here has recorded.
+//! - *The latest manifest has the open losses and outages.* An outage ends when all its stores are
+//!   present with all their copies, and continues otherwise.
 //!
-//! [`Roll`] is a function of the folders. It has no state.
+//! [`Roll`] is a pure function of the stores. It has no state of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,13 +33,13 @@ use crate::protocol::site::{self, Site};
 use crate::protocol::types::{ClusterId, Epoch, FolderId, NodeId, NodeName};
 use crate::protocol::view::{Restored, View};
 
-/// The folders that are there, and what they say together.
+/// The stores that are present, and their merged manifests.
 #[derive(Debug)]
 pub struct Roll<'a> {
     cluster: ClusterId,
-    /// Each folder with the life that has it now.
+    /// Each store, with the incarnation that has it now.
     there: Vec<(&'a NodeId, &'a Folder)>,
-    /// The members of the base, and all members since.
+    /// Members of the base view, and all who joined later.
     seats: Vec<Seat>,
     latest: Epoch,
     base: Epoch,
@@ -44,23 +48,23 @@ pub struct Roll<'a> {
     planted: Planted,
 }
 
-/// Why a folder is waited for.
+/// Why the recovery waits for a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Absence {
-    /// Its node is not there.
+    /// Its node is not present.
     NotThere,
-    /// A node of that name is there, with an empty folder or another one.
+    /// A node of that name is present, but with an empty or a different store.
     OtherFolder,
-    /// The folder is there, but has less than it had.
+    /// The store is present, but has fewer changes than it once had.
     OldCopy,
-    /// The store is there, but could revive deleted actors.
+    /// The store is present, but could revive deleted actors.
     Outdated,
-    /// The store is there, but some of its entries cannot be read.
+    /// The store is present, but some of its entries cannot be read.
     Damaged,
 }
 
 impl<'a> Roll<'a> {
-    /// Compares these folders. Those of other clusters have nothing that counts.
+    /// Compares these stores. The contents of other clusters' stores are ignored.
     pub fn of(cluster: ClusterId, there: Vec<(&'a NodeId, &'a Folder)>, planted: Planted) -> Self {
         let notes = || {
             let notes = there.iter().map(|(_, folder)| folder.note());
@@ -74,7 +78,8 @@ impl<'a> Roll<'a> {
         };
         let mut seats = merged(notes());
         seats.retain(|seat| seat.until >= from);
-        // If the number has changed since the base, some copies were placed by the lower one.
+        // If the number of backups has changed since the base, some copies were placed with the
+        // lower number.
         let backups = notes().filter(|it| it.epoch >= base).map(|it| it.backups);
         Self {
             horizon: latest_of(|it| it.horizon),
@@ -88,17 +93,17 @@ impl<'a> Roll<'a> {
         }
     }
 
-    /// Whether no folder has been in the cluster.
+    /// Whether none of the stores has been in the cluster.
     pub fn is_empty(&self) -> bool {
         self.latest == Epoch(0)
     }
 
-    /// The members of the base, and all members since.
+    /// Members of the base view, and all who joined later.
     pub fn seats(&self) -> &[Seat] {
         &self.seats
     }
 
-    /// The latest epoch of which a note or a record knows.
+    /// The latest epoch in any manifest or record.
     pub fn last_epoch(&self) -> Epoch {
         let ours = self
             .there
@@ -108,12 +113,13 @@ impl<'a> Roll<'a> {
         generations.fold(self.latest, Epoch::max)
     }
 
-    /// The latest view that a note knows.
+    /// The epoch of the latest view in any manifest.
     pub fn latest(&self) -> Epoch {
         self.latest
     }
 
-    /// The view that goes on from these stores in that `epoch`. `waiting` is the view that has waited for them.
+    /// The view that recovers from these stores in `epoch`. `waiting` is the view that has waited
+    /// for them.
     pub fn restore(&self, waiting: &View, epoch: Epoch) -> View {
         let is_lossy = self.is_lossy();
         let takes_all = is_lossy && !self.planted.has(Defect::OutdatedLeftOut);
@@ -145,7 +151,8 @@ impl<'a> Roll<'a> {
         view
     }
 
-    /// The lives with records that count only if an operator accepts the loss, and why. There are none unless something may be lost.
+    /// The incarnations whose records are used only if an operator accepts the loss, each with the
+    /// reason. Empty unless data may be lost.
     pub fn outdated(&self) -> Vec<(&NodeId, Absence)> {
         let why = |folder: &Folder| {
             let found = &folder.found;
@@ -165,18 +172,18 @@ impl<'a> Roll<'a> {
         outdated
     }
 
-    /// The lives whose memories count.
+    /// The incarnations whose memory is used.
     pub fn memories(&self) -> Vec<NodeId> {
         self.lives(|folder| self.has_memory(folder))
     }
 
-    /// The lives that bring all their copies of the base.
+    /// The incarnations that bring all their copies of the base view.
     pub fn holders(&self) -> Vec<NodeId> {
         let whole = Vec::from_iter(self.seats.iter().filter(|seat| self.is_whole(seat)));
         self.lives(|folder| whole.iter().any(|seat| seat.folder == Some(folder.id)))
     }
 
-    /// The lives whose folders have less than they should have, or have been in no view since the base.
+    /// The incarnations whose stores lack changes, or have been in no view since the base.
     pub fn behind(&self) -> Vec<NodeId> {
         self.lives(|folder| {
             let mut seats = self
@@ -188,17 +195,18 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// Whether some node has not stopped since its last view.
+    /// Whether some node has kept running since its last view.
     pub fn has_survivor(&self) -> bool {
         self.there.iter().any(|(_, folder)| folder.has_memory)
     }
 
-    /// The members that do not bring all that they had, the last life of each.
+    /// The members that do not bring everything that they had, each as its last incarnation.
     pub fn missing(&self) -> Vec<&Seat> {
         self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
-    /// The members that a view names when it goes on from these folders: the missing ones, and after a possible loss all that lack something.
+    /// The members that the recovering view reports as missing. After a possible loss, these
+    /// include those whose last checkpoint failed.
     pub fn left_out(&self) -> Vec<NodeId> {
         let seats = if self.is_lossy() {
             self.lacking()
@@ -208,19 +216,20 @@ impl<'a> Roll<'a> {
         seats.into_iter().map(|seat| seat.life.clone()).collect()
     }
 
-    /// The missing members, and those whose disks have refused their last cuts.
+    /// The missing members, and those whose last checkpoint failed.
     fn lacking(&self) -> Vec<&Seat> {
         let missing = self.missing();
         self.last_lives(|it| missing.contains(&it) || self.has_refused(it))
     }
 
-    /// Whether some server may have had all its copies on the lacking members.
+    /// Whether some actor may have had all its copies on the lacking members.
     pub fn is_lossy(&self) -> bool {
         let lacking = self.lacking();
         if self.missing().is_empty() {
             return !lacking.is_empty() && !self.stands(&lacking);
         }
-        // Half of the members may have gone on in a view that nobody here knows. One of two cannot answer unless a third node has come.
+        // Half of the members may have continued in a view that no store here has recorded. One
+        // member of two cannot serve unless a third node has joined.
         let (witnesses, members) = self.count_members(|it| {
             (self.is_brought(it) || self.had_nothing(it)) && !self.has_refused(it)
         });
@@ -228,7 +237,7 @@ impl<'a> Roll<'a> {
         self.holders().is_empty() || may_have_gone_on || !self.stands(&lacking)
     }
 
-    /// The folders to wait for.
+    /// The stores to wait for.
     pub fn awaited(&self) -> Vec<(&Seat, Absence)> {
         let is_lossy = self.is_lossy();
         let is_needed = |seat: &&Seat| {
@@ -240,30 +249,32 @@ impl<'a> Roll<'a> {
             .collect()
     }
 
-    /// Whether the cluster loses nothing but the last changes without the missing, and most members of the latest view are there.
+    /// Whether the cluster loses only the last changes without the missing members, and a majority
+    /// of the latest view is present.
     pub fn has_enough(&self) -> bool {
         !self.is_lossy() && self.has_majority()
     }
 
-    /// Whether the stores of most members of the latest view are there.
+    /// Whether the stores of a majority of the latest view are present.
     pub fn has_majority(&self) -> bool {
         let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
         2 * there > members
     }
 
-    /// Whether the stores of all members of the latest view are there, and nothing is lost.
+    /// Whether the stores of all members of the latest view are present, and nothing is lost.
     pub fn has_everybody(&self) -> bool {
         let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
         there == members && !self.is_lossy()
     }
 
-    /// Gives `view` the losses and outages of the latest notes, and notes which missing stores are back.
+    /// Copies the losses and outages of the latest manifests into `view`, and records which missing
+    /// stores are back.
     fn carry_losses(&self, view: &mut View) {
         let notes = self.there.iter().map(|(_, folder)| folder.note());
         let latest = notes.filter(|note| note.is_of(self.cluster) && note.epoch == self.latest);
         let recovery = view.recovery.get_or_insert_default();
         (recovery.losses, recovery.outages) = Default::default();
-        // Before all members had this rule, each noted the losses that it had seen itself.
+        // Before all members had this rule, each recorded only the losses that it had seen itself.
         let losses: BTreeSet<_> = latest.clone().flat_map(|note| &note.losses).collect();
         losses
             .into_iter()
@@ -281,7 +292,8 @@ impl<'a> Roll<'a> {
         }
     }
 
-    /// Notes whether the store of a missing member is there in that `epoch`, with all that it had but for its last changes.
+    /// Updates the entry of a missing member: whether its store is present in `epoch`, complete
+    /// except for its last changes.
     fn look_for(&self, absent: &Absent, outage: &Outage, epoch: Epoch) -> Absent {
         let found = self.there.iter().find(|(life, folder)| {
             let (found, note) = (&folder.found, folder.note());
@@ -290,11 +302,11 @@ impl<'a> Roll<'a> {
                 && note.begun <= absent.until
                 && note.changes >= absent.changes;
             let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
-            // The member had just come, and has vanished before its first cut.
+            // The member had just joined, and vanished before its first checkpoint.
             let had_nothing = absent.changes == 0 && is_at_rest(folder) && !found.has_refused;
             absent.folder == Some(folder.id) && (is_on_disk || is_in_memory || had_nothing)
         });
-        // A base from the outage says nothing about the keys that wait.
+        // A base from within the outage says nothing about the keys that are waiting.
         let has_all = |folder: &Folder| {
             let bases = outage.base.max(folder.note().begun)..outage.since;
             absent.has_all || self.has_disk(folder) && bases.contains(&folder.note().base)
@@ -323,14 +335,15 @@ impl<'a> Roll<'a> {
         folder.has_memory && note.is_of(self.cluster) && note.epoch >= self.horizon
     }
 
-    /// Whether what that member had is there, but for its last changes.
+    /// Whether that member's data is present, except for its last changes.
     fn is_brought(&self, seat: &Seat) -> bool {
         self.there.iter().any(|(life, folder)| {
             let is_on_disk = self.has_disk(folder)
                 && folder.note().begun <= seat.until
                 && folder.note().epoch >= self.base
                 && !self.is_behind(folder, seat);
-            // Since the base, the memory may have dropped records that only its disk has kept.
+            // Since the base, the node may have dropped records from memory that only its disk has
+            // kept.
             let is_in_memory = **life == seat.life
                 && self.has_memory(folder)
                 && (self.has_disk(folder) || folder.note().epoch == self.base);
@@ -338,18 +351,20 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// Whether that member has only a folder whose disk has refused its last cut.
+    /// Whether that member has lost its memory, and the last checkpoint of its store failed.
     fn has_refused(&self, seat: &Seat) -> bool {
         let has_refused = |folder: &Folder| folder.found.has_refused && !folder.has_memory;
         self.folders_of(seat).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
     }
 
-    /// A folder that was emptied after the base has only what has reached it since.
+    /// Whether that member brings all its copies of the base. A store that was emptied after the
+    /// base has only what has reached it since.
     fn is_whole(&self, seat: &Seat) -> bool {
         self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
     }
 
-    /// Whether that member had just come, so that no note has heard of its disk. Its folder is there, with all that it ever had.
+    /// Whether that member had just joined, so that no manifest records a change on its disk, and
+    /// its store is present with all that it ever had.
     fn had_nothing(&self, seat: &Seat) -> bool {
         seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
     }
@@ -358,7 +373,7 @@ impl<'a> Roll<'a> {
         folder.note().changes < seat.changes && !self.planted.has(Defect::OldCopyUnseen)
     }
 
-    /// None if nothing better can come.
+    /// Why to wait for that member's store. None if waiting cannot bring a better one.
     fn absence(&self, seat: &Seat) -> Option<Absence> {
         seat.folder?;
         if let Some(folder) = self.folders_of(seat).next() {
@@ -372,12 +387,12 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// Whether each server has a copy left: see `placement.rs`.
+    /// Whether each actor has a copy left without these members: see `placement.rs`.
     fn stands(&self, missing: &[&Seat]) -> bool {
         let holders: BTreeSet<_> = self.seats.iter().map(holder).collect();
         let machines = || {
             let gone: Option<Vec<Site>> = missing.iter().map(|seat| seat.site).collect();
-            // Only the members of the base have had copies of everything.
+            // Only the members of the base view had all their copies.
             let of_base = self.seats.iter().filter(|it| {
                 missing.iter().any(|gone| holder(gone) == holder(it)) || self.is_whole(it)
             });
@@ -388,13 +403,14 @@ impl<'a> Roll<'a> {
             || machines().unwrap_or(false)
     }
 
-    /// For how many members of the latest view that holds, and how many there are.
+    /// Returns how many members of the latest view satisfy the condition, and how many members it
+    /// has.
     fn count_members(&self, holds: impl Fn(&Seat) -> bool) -> (usize, usize) {
         let members = || self.seats.iter().filter(|seat| seat.until == self.latest);
         (members().filter(|it| holds(it)).count(), members().count())
     }
 
-    /// The seats for which that holds, the last one of each member.
+    /// The member entries that satisfy the condition, only the last one of each member.
     fn last_lives(&self, holds: impl Fn(&Seat) -> bool) -> Vec<&Seat> {
         let seats = self.seats.iter().filter(|seat| holds(seat));
         let by_holder: BTreeMap<_, _> = seats.map(|seat| (holder(seat), seat)).collect();
@@ -413,7 +429,8 @@ impl<'a> Roll<'a> {
     }
 }
 
-/// The seats of all notes, each with the latest that any of them knows, in the order in which the members have left.
+/// Merges the member entries of all manifests, keeping the latest values. They are sorted by when
+/// the members left.
 fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
     let mut seats: BTreeMap<&NodeId, Seat> = BTreeMap::new();
     for seat in notes.flat_map(|note| &note.seats) {
@@ -427,12 +444,13 @@ fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
     seats
 }
 
-/// Whether the node of that store has stopped, and the store has all that was written to it.
+/// Whether the store's node has lost its memory, and the store has everything that was written to
+/// it.
 fn is_at_rest(folder: &Folder) -> bool {
     !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
 }
 
-/// What several lives of one member have in common: the folder, or else the name.
+/// What identifies a member across incarnations: its store, or else its name.
 fn holder(seat: &Seat) -> Result<FolderId, &NodeName> {
     seat.folder.ok_or(&seat.life.name)
 }

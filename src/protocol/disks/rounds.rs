@@ -1,16 +1,19 @@
-//! Finds out when the disks of the other members have all that their memories have now.
+//! Sync rounds: finds out when the other members have fsynced everything that they have in memory
+//! now.
 //!
 //! ```text
-//!   this node                        each other member with a folder
-//!      │── ping: asks 7 ───────────────▶│ begins a cut after this ping
-//!      │◀─ ping: answers 7 ─────────────│ the cut is on disk
+//!   this node                        each other member with a store
+//!      │── ping: asks 7 ───────────────▶│ begins a checkpoint after this ping
+//!      │◀─ ping: answers 7 ─────────────│ the checkpoint is durable
 //! ```
 //!
-//! Rule: **Rounds** (disks).
+//! Rule: **Sync rounds** (durability).
 //!
-//! One cut answers all rounds that have arrived before it began, so many that wait share one sync. A new view voids all rounds.
+//! One checkpoint answers all rounds that arrived before it began, so many waiters share one fsync
+//! (group commit). A new view voids all rounds.
 //!
-//! [`Rounds`] owns what the other members have said of their disks, and what they have been told.
+//! [`Rounds`] owns the progress last received from each other member, and the progress last sent to
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +21,10 @@ use super::progress::Progress;
 use crate::protocol::types::{Millis, NodeId};
 use crate::protocol::view::View;
 
-/// The rounds of the installed view.
+/// The sync rounds of the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Rounds {
-    /// The other members. Empty if no member has a folder.
+    /// The other members. Empty if no member has a store.
     peers: BTreeMap<NodeId, Peer>,
     /// See [`Progress::asks`].
     asks: u64,
@@ -33,13 +36,13 @@ pub(super) struct Rounds {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Peer {
     has_folder: bool,
-    /// What it has said last, and when.
+    /// The progress last received from it, and when.
     heard: (Progress, Millis),
-    /// Its latest round when our last cut began.
+    /// Its latest round when our last checkpoint began.
     in_cut: u64,
     /// Its latest round that our disk has caught up with.
     answered: u64,
-    /// The [`news`] of our last ping to it.
+    /// The urgent fields ([`news`]) of our last ping to it.
     told: Progress,
 }
 
@@ -53,7 +56,7 @@ impl Rounds {
                 .get(&member.id)
                 .map(|it| it.heard)
                 .unwrap_or_default();
-            // What it has said of its disk still holds.
+            // The member's last report about its disk still holds.
             let of_disk = Progress {
                 asks: 0,
                 hurries: 0,
@@ -70,14 +73,15 @@ impl Rounds {
         (self.peers, self.asks, self.hurries) = (peers.collect(), 0, 0);
     }
 
-    /// Takes what a member says. Returns false if it has said something later already.
+    /// Records a member's progress. Returns false if a later report has already arrived.
     pub(super) fn hear(&mut self, now: Millis, from: &NodeId, progress: Progress) -> bool {
         let peer = self.peers.get_mut(from);
         let peer = peer.filter(|peer| peer.heard.0.serial < progress.serial);
         peer.map(|peer| peer.heard = (progress, now)).is_some()
     }
 
-    /// Begins a round, and returns its number. Unless it `hurries`, the others answer it with their next regular cuts.
+    /// Begins a sync round, and returns its number. Unless the round is urgent, the others answer
+    /// it with their next regular checkpoints.
     pub(super) fn ask(&mut self, hurries: bool) -> u64 {
         self.asks += 1;
         if hurries {
@@ -91,27 +95,27 @@ impl Rounds {
         self.disks().all(|it| it.is_given_up || it.answers >= round)
     }
 
-    /// Whether another member waits for our next cut.
+    /// Whether another member urgently waits for our next checkpoint.
     pub(super) fn is_hurried(&self) -> bool {
         let mut peers = self.peers.values();
         peers.any(|peer| peer.heard.0.hurries > peer.answered)
     }
 
-    /// Notes that a cut begins.
+    /// Records that a checkpoint begins.
     pub(super) fn on_ordered(&mut self) {
         for peer in self.peers.values_mut() {
             peer.in_cut = peer.heard.0.asks;
         }
     }
 
-    /// Notes that the last cut is on disk.
+    /// Records that the last checkpoint is durable.
     pub(super) fn on_written(&mut self) {
         for peer in self.peers.values_mut() {
             peer.answered = peer.in_cut;
         }
     }
 
-    /// What the other members with folders have said last.
+    /// The latest progress of each other member with a store.
     pub(super) fn disks(&self) -> impl Iterator<Item = &Progress> {
         let with_folder = self.peers.values().filter(|peer| peer.has_folder);
         with_folder.map(|peer| &peer.heard.0)
@@ -122,13 +126,15 @@ impl Rounds {
         self.disks().filter(|it| it.is_given_up).count()
     }
 
-    /// The other members. Each that has a folder comes with what it has said last, and when.
+    /// The other members. Each one with a store comes with its latest progress, and when that
+    /// arrived.
     pub(super) fn members(&self) -> impl Iterator<Item = (&NodeId, Option<(Progress, Millis)>)> {
         let peers = self.peers.iter();
         peers.map(|(id, peer)| (id, peer.has_folder.then_some(peer.heard)))
     }
 
-    /// The members that have not been told our news. They count as told from now on: the next heartbeat repeats a ping that is lost.
+    /// Returns the members that lack an urgent update of our progress, and marks them as notified.
+    /// If that ping is lost, the next heartbeat repeats it.
     pub(super) fn take_untold(&mut self, own: Progress) -> Vec<NodeId> {
         let own = self.with_rounds(own);
         let mut untold = Vec::new();
@@ -141,7 +147,7 @@ impl Rounds {
         untold
     }
 
-    /// What the next ping tells that member.
+    /// The progress to put into the next ping to that member.
     pub(super) fn progress_for(&mut self, to: &NodeId, own: Progress) -> Progress {
         self.serial += 1;
         Progress {
@@ -160,7 +166,7 @@ impl Rounds {
     }
 }
 
-/// The part of our progress that cannot wait for the next heartbeat.
+/// The fields of our progress whose changes cannot wait for the next heartbeat.
 fn news(own: Progress, peer: &Peer) -> Progress {
     Progress {
         behind: Millis(0),

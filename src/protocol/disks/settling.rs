@@ -1,23 +1,30 @@
-//! Decides when a disk may forget a record that its node has dropped, and when the memories may forget a deleted server.
+//! Garbage collection (GC): decides when a disk may remove a record that its node has dropped, and
+//! when the shards may drop tombstones.
 //!
 //! ```text
-//!   barrier complete ─▶ cut ─▶ round ─▶ base: all copies of the view are on disk; this disk removes what has moved away: purged
-//!                                       all disks are purged ─▶ horizon ─▶ on this disk ─▶ the parts may drop blanks
+//!   barrier complete ─▶ checkpoint ─▶ sync round ─▶ base: all copies of the view are durable
+//!   base ─▶ this disk removes the records that have moved away: it is purged
+//!   all disks are purged ─▶ new GC epoch ─▶ durable on this disk ─▶ the shards may drop tombstones
 //! ```
 //!
-//! Rule: **Settling** (disks).
+//! Rule: **Garbage collection** (durability).
 //!
-//! - *A disk forgets last.* A node drops a record when other memories have it, and their disks may lag. So its own disk keeps the
-//!   record until a round that began after the drop is answered.
-//! - *A deleted server does not come back.* A blank is dropped only when each disk has written a horizon after the blank. A folder that
-//!   was not purged since may have an older copy, and `roll.rs` does not count it.
-//! - *The horizon stays during an outage*, so that the missing stores count when they come back.
-//! - *A newcomer is admitted only after the base.* Until then its store may have the only copy on disk. Also, with one newcomer since the
-//!   base, each key keeps a member that has it on disk, which an outage relies on.
-//! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups. Then the others do not have everything,
-//!   and all disks keep what they have.
+//! - *A disk forgets last.* A node drops a record when other nodes have it in memory, and their
+//!   disks may lag. So its own disk keeps the record until a sync round that began after the drop
+//!   is answered.
+//! - *A deleted actor does not come back.* A tombstone is dropped only when each disk has recorded
+//!   a GC epoch after the tombstone. A store that was not purged since may have an older copy, and
+//!   `roll.rs` does not restore from it.
+//! - *The GC epoch does not advance during an outage*, so that the missing stores are usable when
+//!   they come back.
+//! - *A newcomer is admitted only after the view has become the base.* Until then its store may
+//!   have the only durable copy. Also, with one newcomer since the base, each key keeps a member
+//!   that has it on disk, which an outage relies on.
+//! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups.
+//!   Then the other disks do not have everything, and all disks keep what they have.
 //!
-//! [`Settling`] owns how far the installed view is. It changes the epochs of the note, and begins rounds.
+//! [`Settling`] owns the GC progress of the installed view. It advances the epochs of the manifest,
+//! and begins sync rounds.
 
 use super::cuts::Cuts;
 use super::interface::Effect;
@@ -25,14 +32,14 @@ use super::rounds::Rounds;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::view::View;
 
-/// How far the disks are with the installed view.
+/// The GC progress of the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Settling {
     /// Whether the barrier is complete.
     is_synced: bool,
-    /// The first cut after that. None on a node without a folder.
+    /// The first checkpoint after the barrier. None on a node without a store.
     first_cut: Option<u64>,
-    /// The round that is under way, and the cut that it has followed.
+    /// The sync round in progress, and the checkpoint after which it began.
     round: Option<(u64, u64)>,
     has_told_parts: bool,
 }
@@ -48,7 +55,8 @@ impl Settling {
         self.is_synced
     }
 
-    /// Begins a round after a cut, if the view has no base yet, or the disk has records to remove.
+    /// Begins a sync round after a checkpoint, if the view is not the base yet, or the disk has
+    /// records to remove.
     pub(super) fn on_written(&mut self, cut: u64, holds: bool, cuts: &Cuts, rounds: &mut Rounds) {
         let follows_barrier = self.first_cut.is_some_and(|first| cut >= first);
         let lacks_base = cuts.note().base < cuts.note().epoch;
@@ -57,7 +65,7 @@ impl Settling {
         }
     }
 
-    /// Takes the steps whose conditions hold.
+    /// Takes each GC step whose condition holds.
     pub(super) fn drive(
         &mut self,
         view: &View,
@@ -84,7 +92,8 @@ impl Settling {
                 cuts.hurry();
             }
         }
-        // A node that is alone may be lost with its folder. Then the folders of the members before it have to count.
+        // A sole member may be lost with its store. Then the stores of the earlier members must
+        // still be usable.
         let mut working = rounds.disks().filter(|it| !it.is_given_up).peekable();
         let has_company = view.members.len() > 1;
         let misses_nobody = view.outages().is_empty() || planted.has(Defect::HorizonMovesInOutage);

@@ -1,12 +1,15 @@
-//! Decides whether a node that is told to stop hands over, or stops together with all other members.
+//! Graceful shutdown: decides whether a node that is told to stop hands over, or takes part in a
+//! full shutdown of all members.
 //!
-//! Rule: **Stop of all** (disks).
+//! Rule: **Full shutdown** (durability).
 //!
-//! If all members handed over, the last ones would need the memory for everything. So a node first says that it stops, and waits for
-//! [`TOGETHER`]. If all members have disks that work, and say the same, nobody hands over. They let their last casts arrive, in
-//! [`Waves`], and each writes its last cut. An operator can order that on any member.
+//! If all members handed over, the last ones would need memory for everything. So a node first
+//! announces that it is stopping, and waits for [`TOGETHER`]. If all members have working disks and
+//! announce the same, nobody hands over. They drain their last casts ([`Waves`]), and each writes
+//! its final checkpoint. An operator can request a full shutdown on any member.
 //!
-//! [`Stop`] owns how far the end of this node is. It reads what the members have said.
+//! [`Stop`] owns the progress of this node's shutdown. It reads the progress that the members have
+//! reported.
 
 use super::interface::{Effect, Ending};
 use super::rounds::Rounds;
@@ -18,18 +21,19 @@ use crate::protocol::view::View;
 /// Members that are told to stop within this time stop together.
 const TOGETHER: Millis = Millis(1_000);
 
-/// A node that stops with all members waits so long at most, for the others and for the casts.
+/// The timeout of a full shutdown: a node waits at most this long for the others and for the drain.
 const ORDERED_MAX: Millis = Millis(3_000);
 
-/// The end of this node.
+/// The shutdown state of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Stop {
-    /// Since when this node has no clients any more.
+    /// Since when this node has had no clients left.
     since: Option<Millis>,
-    /// The waves begin at that time. A node that hands over drops them: it starts no cast of a peer, and may be gone at any moment.
+    /// The drain phases begin at that time. A node that hands over skips them: it starts no cast of
+    /// a peer, and may be gone at any moment.
     waves: Option<Waves>,
     is_ordered: bool,
-    /// What the driver was told last.
+    /// The shutdown mode last reported to the driver.
     told: Option<Ending>,
 }
 
@@ -60,7 +64,8 @@ impl Stop {
         self.waves.map_or(0, Waves::wave)
     }
 
-    /// Tells the driver how this node ends, when that is decided. `is_given_up`: whether this node's own disk is.
+    /// Reports to the driver how this node shuts down, once that is decided. `is_given_up` refers
+    /// to this node's own disk.
     pub(super) fn drive(
         &mut self,
         now: Millis,
@@ -74,7 +79,8 @@ impl Stop {
         // The last member may hand over to a node that is about to join.
         let could_stop_together = all_work && view.members.len() > 1;
         let all_stop = self.is_stopping() && rounds.disks().all(|it| it.is_stopping);
-        // A member that has begun to hand over a moment ago hears of this, and stops as well.
+        // A member that began to hand over a moment ago also hears of the full shutdown, and stops
+        // too.
         self.is_ordered |= could_stop_together && all_stop || rounds.disks().any(|it| it.stops_all);
         let ending = match self.since.map(|since| now - since) {
             None => self.is_ordered.then_some(Ending::Ordered),
@@ -95,7 +101,8 @@ impl Stop {
         }
     }
 
-    /// Decides this node's next step in a stop of all. A member that is in no wave stops at once, and nobody waits for it.
+    /// Decides this node's next step in a full shutdown. A member that is in no drain phase stops
+    /// at once, and nobody waits for it.
     fn step(&mut self, waited: Millis, rounds: &Rounds, planted: Planted) -> Option<Step> {
         let Some(waves) = self.waves.as_mut().filter(|_| waited < ORDERED_MAX) else {
             return Some(Step::Stop);

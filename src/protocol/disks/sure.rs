@@ -1,15 +1,18 @@
-//! Decides when the answers that clients of this node have got are on disk.
+//! Decides when the replies to this node's durable calls are fsynced, and so may be released.
 //!
-//! Rule: **Sure answers** (disks).
+//! Rule: **Durable replies** (durability).
 //!
-//! An answer comes when the owner and the keepers have the change in memory. A round that begins then brings the change to their
-//! disks. The round asks all members, since the node of the client need not know where the server is, and the server may move. One
-//! disk would not do: its machine may be the one that never comes back.
+//! A reply arrives when the owner and the keepers have the change in memory. A sync round that
+//! begins then makes the change durable on their disks. The round asks all members, because the
+//! client's node need not know where the actor is, and the actor may move. One disk would not be
+//! enough: its machine may be the one that never comes back.
 //!
-//! If the view has changed since the call, a keeper may be gone, so the round waits for the barrier. If the cluster has gone on from
-//! its disks or after a loss meanwhile, the change itself may be gone.
+//! If the view has changed since the call, a keeper may be gone, so the round waits for the
+//! barrier. If the cluster has meanwhile recovered from its disks or continued after a loss, the
+//! change itself may be gone.
 //!
-//! [`Sure`] owns the one wait that is under way. It begins a round, and hurries the next cut.
+//! [`Sure`] owns the one wait in progress. It begins a sync round, and expedites the next
+//! checkpoint.
 
 use super::cuts::Cuts;
 use super::interface::Effect;
@@ -18,12 +21,12 @@ use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
 
-/// The answers that wait for the disks.
+/// The batch of replies that waits for fsync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Sure {
-    /// The epoch of their first call. None if no answer waits.
+    /// The epoch of the earliest call in the batch. None if no reply waits.
     since: Option<Epoch>,
-    /// The round that they wait for, and the cut of this node.
+    /// The sync round and the local checkpoint that the batch waits for.
     awaited: Option<(u64, u64)>,
 }
 
@@ -32,12 +35,12 @@ impl Sure {
         (self.since, self.awaited) = (Some(since), None);
     }
 
-    /// Forgets the round, which a new view voids.
+    /// Forgets the sync round, which a new view voids.
     pub(super) fn install(&mut self) {
         self.awaited = None;
     }
 
-    /// Ends the wait, although the answers may not be on disk.
+    /// Fails the wait. The replies may or may not be durable.
     pub(super) fn fail(&mut self, out: &mut Vec<Effect>) {
         out.extend(self.since.take().map(|_| Effect::Sure(false)));
     }

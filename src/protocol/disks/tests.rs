@@ -1,4 +1,5 @@
-//! The rules of the disks on three nodes whose pings arrive at once. `tests/model_disks` searches all orders.
+//! Tests the durability rules on three nodes whose pings arrive at once. `tests/model_disks`
+//! explores all interleavings.
 
 use super::*;
 use crate::protocol::types::{ClusterId, FolderId, Member};
@@ -25,13 +26,13 @@ struct Three {
     now: Millis,
     view: View,
     nodes: Vec<Disks>,
-    /// The cut that each disk has been ordered to write.
+    /// The pending checkpoint of each disk.
     cuts: [Option<Box<Cut>>; 3],
-    /// The nodes whose disks take nothing.
+    /// The nodes whose disks hang.
     hanging: Vec<usize>,
-    /// Whether the cuts have records.
+    /// Whether the checkpoints have records.
     has_records: bool,
-    /// The nodes that always have an open cast.
+    /// The nodes that always have an outstanding cast.
     casting: Vec<usize>,
     /// The other effects of each node.
     effects: [Vec<Effect>; 3],
@@ -107,21 +108,22 @@ impl Three {
         self.nodes[node].handle(self.now, input);
     }
 
-    /// The folder of that node, as its next process finds it.
+    /// The store of that node, as its next process finds it.
     fn folder(&self, node: usize) -> Folder {
         let folder = self.nodes[node].folder().expect("a folder");
         Folder::new(folder.id, folder.found.clone())
     }
 }
 
-/// The lives whose records count.
+/// The incarnations whose stores are restored.
 fn disks_of(roll: &Roll<'_>) -> Vec<NodeId> {
     let waiting = View::alone(ClusterId(1), Member::new(NodeId::new("z@h", 1), ""));
     let view = roll.restore(&waiting.waiting(), Epoch(1 << 30));
     view.restored().expect("it goes on").disks.clone()
 }
 
-/// What the roll of these folders says: for whom to wait, whether something may be lost, and whose records count.
+/// The recovery plan for these stores: whom to wait for, whether data may be lost, and whose stores
+/// are restored.
 fn roll(folders: &[Folder]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
     let lives = Vec::from_iter(folders.iter().map(|it| id(it.id.0 as usize)));
     let roll = Roll::of(CLUSTER, lives.iter().zip(folders).collect(), Planted::NONE);
@@ -334,7 +336,7 @@ fn the_folder_of_a_former_member_counts_until_the_others_have_its_copies_on_disk
 #[test]
 fn a_folder_that_was_in_no_view_since_the_base_holds_no_copies() {
     let mut three = Three::new();
-    // A node that is alone sets no horizon, so the records of the others still count.
+    // A sole member does not advance the GC epoch, so the stores of the others are still usable.
     three.install(view(3, &[0]));
     three.pass(Millis(3_000));
     let (lives, folders) = ([id(0), id(1)], [three.folder(0), three.folder(1)]);
@@ -361,7 +363,7 @@ fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     assert!(sets_aside(View { cluster, ..next() }));
 }
 
-/// The first records may have gone into the last cuts, of which no other disk hears.
+/// The first records may have gone into the final checkpoints, which no other disk hears of.
 #[test]
 fn emptied_folders_are_missed_also_in_a_cluster_that_had_written_no_record() {
     let three = Three::with(false);

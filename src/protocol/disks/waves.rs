@@ -1,54 +1,59 @@
-//! Lets the last casts arrive before all members stop.
+//! Drains the outstanding casts in phases, before a full shutdown.
 //!
 //! ```text
-//!   no clients ─▶ wave 1 ─▶ all are in it ─▶ this node is quiet ─▶ wave 2 ─▶ … ─▶ all are in the last wave ─▶ this node stops
+//!   no clients ─▶ phase 1 ─▶ all are in it ─▶ this node is drained ─▶ phase 2 ─▶ …
+//!   … ─▶ all are in the last phase ─▶ this node stops
 //! ```
 //!
-//! Rule: **Waves** (disks).
+//! Rule: **Drain** (durability).
 //!
-//! A node rings no more timers, and waits until it is *quiet*: none of its casts is open. A cast is open until its handler has ended, and
-//! by then the casts of that handler are open, perhaps on a node that was quiet a moment ago. So a node waits again when it hears that all
-//! have been quiet. When all are in wave 2, no handler of a client or a timer is left. Each further wave ends one more link of every chain
-//! of casts. A longer chain than [`CHAIN_MAX`] may be cut, since it may never end.
+//! A node stops firing timers, and waits until it is *drained*: none of its casts is outstanding. A
+//! cast is outstanding until its handler has ended. By then the casts of that handler are
+//! outstanding, perhaps on a node that was drained a moment ago. So a node drains again when it
+//! hears that all have been drained. When all are in phase 2, no handler of a client or a timer is
+//! left. Each further phase completes one more link of every chain of casts. A chain longer than
+//! [`CHAIN_MAX`] may be cut short, because it may never end.
 //!
-//! [`Waves`] owns the wave of this node. It reads those of the other members.
+//! [`Waves`] owns the drain phase of this node. It reads the phases of the other members.
 
 use crate::protocol::defect::{Defect, Planted};
 
-/// A chain of so many casts arrives whole, if the handler of each one makes the next.
+/// The longest chain of casts that is drained completely. In a chain, the handler of each cast
+/// sends the next.
 pub const CHAIN_MAX: u8 = 16;
 
 const LAST: u8 = CHAIN_MAX + 2;
 
-/// The progress of one node in a stop of all.
+/// The drain progress of one node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Waves {
     wave: u8,
     awaits_quiet: bool,
 }
 
-/// The next step of a node in a stop of all.
+/// The next step of a node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
-    /// The node waits until none of its casts is open, and then calls [`Waves::on_quiet`].
+    /// The node waits until none of its casts is outstanding, and then calls [`Waves::on_quiet`].
     AwaitQuiet,
-    /// All members are in the last wave, so the node stops.
+    /// All members are in the last phase, so the node stops.
     Stop,
 }
 
 impl Waves {
-    /// A node whose clients have their answers.
+    /// The state of a node that has answered all its clients.
     pub const FIRST: Self = Self {
         wave: 1,
         awaits_quiet: false,
     };
 
-    /// The number that the other members must hear.
+    /// The phase to report to the other members.
     pub fn wave(self) -> u8 {
         self.wave
     }
 
-    /// Takes the waves that the other members have told. None while this node waits.
+    /// Decides the next step from the phases that the other members have reported. None while this
+    /// node has to wait.
     pub fn step(&mut self, mut others: impl Iterator<Item = u8>, planted: Planted) -> Option<Step> {
         let runs_ahead = self.wave < LAST && planted.has(Defect::WavesAlone);
         if self.awaits_quiet || !runs_ahead && others.any(|wave| wave < self.wave) {
@@ -61,7 +66,8 @@ impl Waves {
         })
     }
 
-    /// Notes that no cast of this node was open, at some moment after the last [`Step::AwaitQuiet`].
+    /// Records that this node had no outstanding cast at some moment after the last
+    /// [`Step::AwaitQuiet`].
     pub fn on_quiet(&mut self) {
         self.wave += u8::from(std::mem::take(&mut self.awaits_quiet));
     }

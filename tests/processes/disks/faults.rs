@@ -1,4 +1,4 @@
-//! A disk takes nothing while its node runs.
+//! A disk is full or hangs while its node runs.
 
 use std::fs;
 
@@ -57,7 +57,7 @@ fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
         "a" => spec.option("--disk-max", &LIMIT.to_string()),
         _ => spec,
     });
-    // Each of the two nodes has all players, and their names alone are beyond the limit.
+    // Each of the two nodes has all players, and their names alone exceed the limit.
     stage.fill(&"long".repeat(50), 5_500);
     let line = stage.wait_logged("a", "reached their limit");
     assert!(
@@ -78,7 +78,8 @@ fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
     stage.check("a");
 }
 
-/// The folders of a and b both say that the members are a, b and c, and two of three would go on by themselves.
+/// The manifests of a and b both list the members a, b and c, and two of three would continue by
+/// themselves.
 #[test]
 fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
     let stage = Stage::new();
@@ -117,7 +118,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     });
 }
 
-/// The folders of a and b know nothing of the last life of c, which has everything.
+/// The stores of a and b have no record of the last incarnation of c, which has everything.
 #[test]
 fn two_full_disks_wait_for_a_later_folder_that_is_in_sight_and_tell_of_a_loss_without_it() {
     let stage = Stage::new();

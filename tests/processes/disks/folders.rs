@@ -1,4 +1,5 @@
-//! A folder is not what it was when the nodes start again: old, empty, or of another cluster or release.
+//! A store has changed when the nodes start again: it is old, empty, or of another cluster or
+//! release.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ fn an_old_copy_of_a_folder_counts_as_missing() {
     stage.wait_safe("a");
     stage.wait_on_disk();
     copy(&stage.data("a"), &backup);
-    // The disk of a gets on, the others hear of that, and their disks note it.
+    // The disk of a advances, the others hear of that, and their manifests record it.
     for _ in 0..3 {
         stage.work();
         stage.wait_on_disk();
@@ -32,7 +33,7 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
     let stage = Stage::new();
     let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
     stage.without_client(|| {
-        // After this start all players rest, so that the next one changes no record.
+        // After this start all players are passivated, so the next start changes no record.
         stage.stop_all();
         stage.start(&ABC);
         stage.cluster.wait_serving();
@@ -116,7 +117,7 @@ fn the_folder_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     }
 }
 
-/// Starts the node a once more in the folder of a stopped cluster, and lets it end.
+/// Starts the node a once more on its store from a stopped cluster, and lets it end.
 fn start_alone(stage: &Stage) -> Ended {
     let command = stage.spec("a").command(&stage.cluster.sandbox);
     crate::support::sandbox::run(command, "")
@@ -139,7 +140,8 @@ fn a_later_format_is_refused_and_stays_untouched() {
             .expect("a title");
         assert!(later[..end].ends_with(b", format 1"));
         later[end - 1] = b'9';
-        // The checksum of a head covers its title. With the old checksum, this would be a flipped bit.
+        // The checksum of a header covers its title. With the old checksum, this would count as a
+        // flipped bit.
         later[56] ^= 1;
         fs::write(folder.join(path), later).expect("a file");
         let before = files(&folder);
@@ -160,7 +162,7 @@ fn a_node_whose_folder_cannot_be_used_does_not_start_and_says_what_to_do() {
     if records.exists() {
         fs::remove_dir_all(&records).expect("a directory");
     }
-    // Modes would not stop root.
+    // File permissions would not stop root.
     fs::write(&records, "in the way").expect("a file");
     let ended = sandbox.run(&["a"], "nodes\n");
     assert_eq!(ended.code, Some(1), "{ended:?}");

@@ -1,4 +1,5 @@
-//! A member is known by its folder: its host has another name and address at each start, as a container has.
+//! A member is identified by its store, even if its host has a new name and address at each start,
+//! as a container has.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ fn on_new_hosts(hosts: &mut Vec<Sandbox>, nodes: &[(&str, &Path)]) -> Vec<Spec> 
     specs.into_iter().map(connect).collect()
 }
 
-/// Lets a stopped cluster come back on new hosts, and after a power cut on still other ones.
+/// Restarts a stopped cluster on new hosts, and after a power loss on yet other ones.
 fn move_twice(stage: &Stage, data: [&Path; 3]) {
     let (mut hosts, nodes) = (Vec::new(), Vec::from_iter(ABC.into_iter().zip(data)));
     stage.start_as(on_new_hosts(&mut hosts, &nodes));

@@ -1,7 +1,8 @@
-//! Notes what a client was told, and checks an export against it.
+//! Records the replies that a client got, and checks an export against them.
 //!
-//! The reward number `n` of a player has the amount 4ⁿ. So each digit of the points, in base 4, says how often one reward has counted.
-//! A player gets no reward after its deletion, so a player that is there again has come back from a disk.
+//! Reward number `n` of a player has the amount 4ⁿ. So each digit of the points, in base 4, says
+//! how often one reward was applied. A player gets no reward after its deletion, so a player that
+//! exists again has come back from a disk.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -36,7 +37,7 @@ struct Player {
     /// Each reward, with the total that it was answered with, or else with 0.
     rewards: Vec<(Fate, i64)>,
     deletion: Option<Fate>,
-    /// Whether a reward may still be on its way, and create the player again after a deletion.
+    /// Whether a reward may still be in flight, and recreate the player after a deletion.
     has_stray: bool,
     seen: Option<Seen>,
 }
@@ -48,16 +49,16 @@ struct Seen {
     version: Version,
     /// How many rewards had been asked for by the last export.
     rewards: usize,
-    /// Whether the power was cut since that version, so that an earlier state may be back.
+    /// Whether there was a power loss since that version, so that an earlier state may be back.
     is_cut: bool,
 }
 
-/// Whether a request has to count.
+/// Whether a request must have been applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
     /// A node has acknowledged it at that moment.
     Counts(Instant),
-    /// The outcome is unknown, or a power cut came too soon after the answer.
+    /// The outcome is unknown, or a power loss came too soon after the reply.
     May,
     Refused,
 }
@@ -68,7 +69,7 @@ impl Ledger {
         self.acknowledged
     }
 
-    /// Notes players that were imported with one point each.
+    /// Records players that were imported with one point each.
     pub(super) fn imported(&mut self, names: Vec<String>) {
         let now = Instant::now();
         self.players.extend(names.into_iter().map(|name| Player {
@@ -96,7 +97,7 @@ impl Ledger {
         }
     }
 
-    /// Notes a power cut. The disks had all that was acknowledged before `on_disk`.
+    /// Records a power loss. Everything that was acknowledged before `on_disk` was durable.
     pub(super) fn cut(&mut self, on_disk: Instant) {
         for player in &mut self.players {
             let rewards = player.rewards.iter_mut().map(|(fate, _)| fate);
@@ -109,7 +110,7 @@ impl Ledger {
         }
     }
 
-    /// Returns all that is wrong with an export. No request may have been asked since the export began.
+    /// Returns all violations in an export. No request may have been sent since the export began.
     pub(super) fn faults_of(&mut self, export: &Export) -> Vec<String> {
         let (mut faults, mut export) = (self.wrong.clone(), export.clone());
         for player in &mut self.players {
@@ -140,7 +141,7 @@ impl Ledger {
         let line = format!("delete_player {}", self.players[at].name);
         let outcome = ask(node, &line).map_or_else(gone, |answer| match answer.as_str() {
             "deleted" => Outcome::Total(0),
-            // The next check tells whether the player had to be there.
+            // The next check shows whether the player should have existed.
             text if text.starts_with("error: there is no player") => Outcome::Refused(answer),
             text => outcome_of(text),
         });

@@ -19,7 +19,7 @@ fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players()
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
     assert_eq!(total_in_cluster(&sandbox, &[]), "5");
-    // The run in between has not touched the folders.
+    // The run in between has not touched the stores.
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "15");
 }
 

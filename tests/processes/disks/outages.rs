@@ -1,4 +1,5 @@
-//! Two of five nodes are away. Only the players that need their disks wait, and nothing is lost when the nodes come back.
+//! Outages: two of five nodes are down. Only the players that need their disks wait, and nothing is
+//! lost when the nodes come back.
 
 use std::fs;
 
@@ -49,7 +50,7 @@ fn reward(stage: &Stage, node: &str, player: &str, amount: i64) -> Option<i64> {
     })
 }
 
-/// The imported players that are unavailable. The client of the stage must rest.
+/// The imported players that are unavailable. The client of the stage must be paused.
 fn unavailable(stage: &Stage) -> Vec<String> {
     let waits = |player: &String| {
         let ask = || stage.cluster.node("b").ask(&format!("points {player}"));

@@ -1,4 +1,4 @@
-//! Nodes lose their power, and with it all that they have not synced.
+//! Power losses: nodes lose everything that they have not fsynced.
 
 use std::fs;
 
@@ -46,7 +46,7 @@ fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
     assert!(stage.terminate(&["c"]));
     stage.cluster.wait_serving();
     stage.wait_acknowledged(100);
-    // With a change of the view, the memories may forget the deleted players.
+    // After a view change, the nodes may drop the tombstones of the deleted players.
     stage.kill(&["b"]);
     stage.come_back(&["b"]);
     stage.wait_safe("b");
@@ -156,7 +156,7 @@ fn a_cluster_that_refuses_goes_on_without_the_folders_when_the_loss_is_accepted(
     assert!(left > 100, "{left} players are left");
 }
 
-/// A row of a database that takes only greater versions.
+/// A row of an external database that accepts only greater versions (fencing).
 #[derive(Debug, Default)]
 struct Row(Version);
 
@@ -208,7 +208,7 @@ fn nodes_that_have_everything_go_on_by_themselves_after_a_wait() {
     stage.come_back(&["a"]);
 }
 
-/// A list has the names of services, and the nodes have those of their containers.
+/// The seed list has the names of services, while the nodes have those of their containers.
 #[test]
 fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
     let stage = Stage::with(&ABC, |mut spec| {
@@ -228,7 +228,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
     stage.start(&ABC);
     let a = stage.cluster.node("a");
     wait_until("a waits for both", || awaited_by(&a) == ["d", "e"]);
-    // These looks take many times the patience of the nodes.
+    // These polls take many times the timeout of the nodes.
     let mut looks = 0;
     wait_until("a has been asked often", || {
         assert_ne!(a.view().state, "serving");
@@ -253,7 +253,8 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
         command.args(["--remsh", "b", "--eval", line]);
         run(command, "")
     };
-    // At first calls wait, since the missing node may be about to start. They wait again when the two have found each other.
+    // At first calls wait, because the missing node may be about to start. They wait again when the
+    // two nodes have found each other.
     let forget = wait_for("an error has the command", || {
         let failed = eval("points nobody");
         assert_eq!(failed.code, Some(1), "{failed:?}");

@@ -1,4 +1,5 @@
-//! Nodes stop, start, and have faults of their disks, in an order that a seed decides.
+//! Randomized fault injection: nodes stop, start, and have disk faults, in an order that a seed
+//! decides.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -6,10 +7,10 @@ use super::stage::{ABC, Stage};
 use crate::support::depth::at_depth;
 use crate::support::dice::Dice;
 
-/// The seed of a run that failed, to have its faults again.
+/// Set this variable to the seed of a failed run to reproduce its faults.
 const SEED: &str = "STATEKEEPER_TEST_SEED";
 
-/// Dice whose seed a failed test shows.
+/// An RNG whose seed a failed test prints.
 pub(super) fn dice() -> Dice {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.expect("a clock after 1970").subsec_nanos();

@@ -1,4 +1,5 @@
-//! Stores that are old copies, damaged, or being replaced. The newest copy of each player comes back, or the nodes say why not.
+//! Stores that are old copies, damaged, or being replaced. The newest copy of each player comes
+//! back, or the nodes report why not.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use crate::support::{wait_for, wait_until};
 
 const COUNT: usize = 120;
 
-/// Imports players that never change, and runs the scene while the client rests.
+/// Imports players that never change, and runs the scenario while the client is paused.
 fn with_players(stage: Stage, scene: impl FnOnce(&Stage)) {
     stage.without_client(|| {
         let line =
@@ -33,7 +34,7 @@ fn with_players(stage: Stage, scene: impl FnOnce(&Stage)) {
     });
 }
 
-/// How many of these players the cluster has, when all nodes that run serve.
+/// How many of these players the cluster has, once all running nodes serve.
 fn kept(stage: &Stage) -> usize {
     stage.cluster.wait_serving();
     let export = stage.export(stage.cluster.nodes()[0].name());
@@ -139,7 +140,7 @@ fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
         stage.start(&ABC);
         accept(stage, "the store is damaged");
         assert_eq!(kept(stage), COUNT);
-        // The damaged files are rewritten, so the next start needs no operator.
+        // The damaged files are compacted away, so the next start needs no operator.
         stage.wait_safe("a");
         stage.stop_all();
         stage.start(&ABC);
@@ -165,7 +166,7 @@ fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
     with_players(Stage::new(), |stage| {
         stage.kill(&["b"]);
         stage.cluster.wait_serving();
-        // The new store of b cannot settle while the disk of a is late.
+        // The new store of b cannot supersede the old one while the disk of a lags.
         stage.wait_safe("a");
         stage.break_disk("a", "slow");
         stage.start(&["b"]);

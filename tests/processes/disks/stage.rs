@@ -1,4 +1,5 @@
-//! A cluster with disks, a client that writes all the time, and what can happen to both.
+//! The test fixture: a cluster with disks, a client that writes all the time, and the faults that
+//! can be injected.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,10 +24,11 @@ use crate::support::{wait_for, wait_until};
 pub(super) const ABC: [&str; 3] = ["a", "b", "c"];
 pub(super) const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// With this variable `kill -9` is a power cut. Its value says for how many milliseconds nodes that have everything wait for a folder.
+/// With this variable `kill -9` simulates a power loss. Its value is the timeout, in milliseconds,
+/// for which nodes that have all data wait for a missing store.
 pub(super) const POWER_CUTS: &str = "STATEKEEPER_POWER_CUTS";
 
-/// No test waits so many milliseconds.
+/// A timeout in milliseconds that no test reaches.
 const FOR_EVER: &str = "3600000";
 
 /// The pause between two requests of the client: all tests share the machine.
@@ -35,12 +37,12 @@ const PAUSE: Duration = Duration::from_millis(15);
 /// Dropping this ends the client and the nodes.
 pub(super) struct Stage {
     pub(super) cluster: Arc<Cluster>,
-    /// The nodes that begin the cluster.
+    /// The nodes that bootstrap the cluster.
     names: Vec<&'static str>,
     options: Box<dyn Fn(Spec) -> Spec>,
     /// The client holds the lock during a request.
     ledger: Arc<Mutex<Ledger>>,
-    /// The disks have all that was acknowledged before this moment.
+    /// Everything that was acknowledged before this moment is durable.
     on_disk: Cell<Instant>,
     /// Where in its log the latest process of each node begins.
     log_starts: RefCell<BTreeMap<String, usize>>,
@@ -55,7 +57,7 @@ impl Stage {
         Self::with(&ABC, |spec| spec)
     }
 
-    /// These nodes serve, and have acknowledged some requests.
+    /// Starts these nodes, and waits until they serve and have acknowledged some requests.
     pub(super) fn with(names: &[&'static str], options: impl Fn(Spec) -> Spec + 'static) -> Self {
         let cluster = Arc::new(Cluster::empty(Sandbox::calm()));
         let (ledger, is_over) = (Arc::default(), Arc::default());
@@ -82,12 +84,13 @@ impl Stage {
         stage
     }
 
-    /// A node as if it was on a machine of its own: its list has addresses, and it sees no files of the others.
+    /// A node as if it were on its own machine: its seed list has addresses, and it sees no files
+    /// of the others.
     pub(super) fn spec(&self, name: &str) -> Spec {
         self.spec_among(name, &self.names)
     }
 
-    /// The same, with these nodes in its list.
+    /// The same, with these nodes in its seed list.
     pub(super) fn spec_among(&self, name: &str, names: &[&str]) -> Spec {
         let place = |name: &&str| {
             format!(
@@ -101,7 +104,7 @@ impl Stage {
         let spec = spec
             .option("--connect", &list.join(","))
             .option("--data", &self.data(name).to_string_lossy())
-            // A call that waits keeps the test from the shell of its node.
+            // A waiting call blocks the node's shell, which the test needs too.
             .option("--call-timeout", "2000");
         (self.options)(spec)
     }
@@ -118,7 +121,7 @@ impl Stage {
         self.cluster.add_all(specs);
     }
 
-    /// Starts these nodes, and checks what the cluster has when all that run serve.
+    /// Starts these nodes, and checks the cluster's data once all running nodes serve.
     #[track_caller]
     pub(super) fn come_back(&self, names: &[&str]) {
         self.start(names);
@@ -147,20 +150,20 @@ impl Stage {
 
 // Stops and faults.
 impl Stage {
-    /// Cuts the power of all nodes, while the disks lack the latest changes.
+    /// Simulates a power loss of all nodes, while the disks lack the latest changes.
     pub(super) fn cut_power(&self) {
         self.wait_on_disk();
         self.work();
         self.cut_power_now();
     }
 
-    /// Cuts the power of all nodes at once.
+    /// Simulates a power loss of all nodes at once.
     pub(super) fn cut_power_now(&self) {
         let nodes = self.cluster.nodes();
         self.cut_power_of(&nodes.iter().map(|node| node.name()).collect::<Vec<_>>());
     }
 
-    /// Kills more nodes at once than the memories survive.
+    /// Kills more nodes at once than the in-memory backups cover.
     pub(super) fn cut_power_of(&self, names: &[&str]) {
         self.kill(names);
         self.allow_loss();
@@ -174,7 +177,7 @@ impl Stage {
         }
     }
 
-    /// Lets all be missing that the disks were not seen to have.
+    /// Allows the loss of all changes that were not seen to be durable.
     pub(super) fn allow_loss(&self) {
         lock(&self.ledger).cut(self.on_disk.get());
     }
@@ -216,7 +219,8 @@ impl Stage {
         fs::remove_file(self.folder(name).join("fault")).expect("a fault");
     }
 
-    /// Empties the small file beside the folder, as a power cut may: it is never synced.
+    /// Empties the membership record beside the store, as a power loss may: that file is never
+    /// fsynced.
     pub(super) fn empty_small_file(&self, name: &str) {
         for file in fs::read_dir(self.data(name)).expect("the data").flatten() {
             if file.path().extension().is_some_and(|it| it == "node") {
@@ -225,14 +229,14 @@ impl Stage {
         }
     }
 
-    /// Waits until all that run wait for that node alone, and types `forget`.
+    /// Waits until all running nodes wait for that node alone, and types `forget`.
     #[track_caller]
     pub(super) fn forget(&self, name: &str) {
         self.wait_awaited(name);
         self.go_on_without(name);
     }
 
-    /// Types `forget` if all that run wait for that node alone, and waits until they serve.
+    /// Types `forget` if all running nodes wait for that node alone, and waits until they serve.
     #[track_caller]
     pub(super) fn go_on_without(&self, name: &str) {
         let others = self.others(name);
@@ -248,7 +252,7 @@ impl Stage {
 
 // Waits and checks.
 impl Stage {
-    /// Waits until the client has got on.
+    /// Waits until the client has made progress.
     #[track_caller]
     pub(super) fn work(&self) {
         self.wait_acknowledged(20);
@@ -261,7 +265,8 @@ impl Stage {
         wait_until("the client gets answers", || count() >= wanted);
     }
 
-    /// Waits until all disks have all that was acknowledged so far. Nothing hurries them.
+    /// Waits until everything acknowledged so far is durable on all disks. No checkpoint is
+    /// expedited.
     #[track_caller]
     pub(super) fn wait_on_disk(&self) {
         self.wait_on_disks_of(&self.cluster.nodes());
@@ -286,7 +291,7 @@ impl Stage {
         assert_eq!(self.cluster.node(name).ask("wait_safe"), "ok");
     }
 
-    /// Waits until all other nodes that run wait for that node alone.
+    /// Waits until all other running nodes wait for that node alone.
     #[track_caller]
     pub(super) fn wait_awaited(&self, name: &str) {
         for node in self.others(name) {
@@ -309,7 +314,7 @@ impl Stage {
         })
     }
 
-    /// Checks what the cluster has when all nodes that run serve. No node may speak of a loss.
+    /// Checks the cluster's data once all running nodes serve. No node may report a loss.
     #[track_caller]
     pub(super) fn check_all(&self) {
         self.cluster.wait_serving();
@@ -332,7 +337,7 @@ impl Stage {
         }
     }
 
-    /// Runs `work` while the client rests, for players that the ledger does not know.
+    /// Runs `work` while the client is paused, for players that the ledger does not know.
     pub(super) fn without_client(&self, work: impl FnOnce()) {
         let _ledger = lock(&self.ledger);
         work();
@@ -358,7 +363,7 @@ impl Stage {
         self.cluster.sandbox.log(name).split_off(start)
     }
 
-    /// The nodes that run, but for that one.
+    /// All running nodes except that one.
     pub(super) fn others(&self, name: &str) -> Vec<Arc<Node>> {
         let nodes = self.cluster.nodes().into_iter();
         nodes.filter(|node| node.name() != name).collect()
@@ -445,7 +450,7 @@ fn value(node: &Node, command: &str, key: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// Sends one request after the other, each to any node that runs.
+/// Sends one request after the other, each to a random running node.
 fn client(cluster: &Cluster, ledger: &Mutex<Ledger>, is_over: &AtomicBool) {
     let mut dice = Dice::new(1);
     while !is_over.load(Relaxed) {

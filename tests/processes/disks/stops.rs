@@ -1,4 +1,4 @@
-//! A planned stop loses nothing.
+//! A graceful shutdown loses nothing.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -129,7 +129,8 @@ fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() 
     stage.check_all();
 }
 
-/// The program of the release before, if that has disks. Otherwise today's program plays it.
+/// The binary of the previous release, if that has disks. Otherwise the current binary stands in
+/// for it.
 fn release_before() -> PathBuf {
     let help = Command::new(&*BEFORE)
         .arg("--help")

@@ -1,4 +1,5 @@
-//! A node keeps its old store until the new one is complete, and notices what a restore by hand has left.
+//! A node keeps its old store until the new one is complete, and detects the mistakes of a manual
+//! restore.
 
 use std::fs;
 use std::process::Command;

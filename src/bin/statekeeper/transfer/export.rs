@@ -1,5 +1,6 @@
-//! `export`: writes all servers of the cluster into a file. The file gets its name when it is whole and on disk, so no export that broke
-//! off can be taken for a backup. While nodes are missing, the file is written all the same, and its end mark names them.
+//! `export`: writes all actors of the cluster into a file. The file gets its name only when it is
+//! complete and fsynced, so an interrupted export cannot be mistaken for a backup. While nodes are
+//! missing, the file is still written, and its end mark names them.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,13 +19,13 @@ use crate::place::Place;
 use crate::syntax::quoted;
 use crate::{render, usage};
 
-/// A file beside the wanted one. It is removed when this is dropped.
+/// A temporary file beside the target. It is removed on drop.
 struct Begun {
     file: NamedTempFile,
     wanted: PathBuf,
 }
 
-/// Carries the command out.
+/// Runs the command.
 pub(crate) async fn export(place: &Place, file: &str) -> Answer {
     let (end, to) = if file == STANDARD {
         let end = write_all(place, io::stdout()).await;
@@ -48,7 +49,8 @@ pub(crate) async fn export(place: &Place, file: &str) -> Answer {
 }
 
 async fn write_file(place: &Place, wanted: PathBuf) -> Result<End, String> {
-    // This task makes and keeps it, so that a signal removes the file at once, also in the middle of a write.
+    // This task creates and owns the temporary file, so that a signal removes it at once, even in
+    // the middle of a write.
     let begun = Begun::new(wanted)?;
     let file = begun
         .file
@@ -62,7 +64,7 @@ async fn write_file(place: &Place, wanted: PathBuf) -> Result<End, String> {
     Ok(end)
 }
 
-/// Returns the end mark that it has written.
+/// Writes all actors, and returns the end mark.
 async fn write_all<W: Write + Send + 'static>(place: &Place, to: W) -> Result<End, String> {
     let (mut orders, mut output) = (Orders::new(place), Output::new(to));
     let (mut from, mut all_missing) = (None, BTreeSet::new());
@@ -106,7 +108,7 @@ impl Begun {
                 "it exists already; name another file, or '-' for standard output".to_owned(),
             );
         }
-        // Only its owner can read it.
+        // Only its owner can read a temporary file.
         let file = tempfile::Builder::new()
             .prefix("export.")
             .suffix(".part")
@@ -121,7 +123,7 @@ impl Begun {
     fn finish(self) -> io::Result<()> {
         self.file.as_file().sync_all()?;
         self.file.persist_noclobber(&self.wanted)?;
-        // Some file systems cannot sync a folder. The file is whole there, too.
+        // Some file systems cannot fsync a directory. The file is complete there, too.
         let _ = File::open(folder(&self.wanted)).and_then(|folder| folder.sync_all());
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The files of `export` and `import`: how they are named, where the work on them runs, and how to warn about them.
+//! File helpers for `export` and `import`: path expansion, blocking I/O on other threads, and
+//! warnings.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -8,7 +9,7 @@ use crate::render::one_line;
 /// The name that stands for standard output, or standard input.
 pub(super) const STANDARD: &str = "-";
 
-/// The path that a user means. No shell of the system has seen the name, so `~` is still in it.
+/// Expands a leading `~`. No system shell has seen the name, so nothing has done that yet.
 pub(super) fn path(name: &str) -> PathBuf {
     let path = PathBuf::from(name);
     match (path.strip_prefix("~"), std::env::home_dir()) {
@@ -22,7 +23,7 @@ pub(super) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", one_line(text));
 }
 
-/// Runs work that may block on another thread.
+/// Runs blocking work on another thread.
 pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|ended| std::panic::resume_unwind(ended.into_panic()))

@@ -1,5 +1,6 @@
-//! `import`: gives the servers of a file to the cluster. A bad line does not keep the others out. Servers that exist are left alone, so an
-//! import that broke off is simply made again.
+//! `import`: sends the actors in a file to the cluster. A bad line does not stop the others.
+//! Existing actors are left alone, so the import is idempotent, and an interrupted one can simply
+//! be repeated.
 //!
 //! A regular file is checked for completeness before anything is imported. A pipe can only be checked at its end.
 
@@ -21,22 +22,22 @@ use crate::render;
 /// Standard input, as a file.
 const INPUT: &str = "/dev/stdin";
 
-/// An order ends with the server that brings it to so many bytes.
+/// Batch size: a request ends with the actor that brings it to this many bytes.
 const ORDER_BYTES: usize = 1 << 20;
 
-/// The longest line. JSON takes up to six bytes for one, in a text of control characters.
+/// The longest line. JSON escapes a control character in six bytes.
 const LINE_BYTES_MAX: u64 = 8 * CONTENT_BYTES_MAX as u64;
 
-/// How many bad lines are named.
+/// How many bad lines are reported individually.
 const NAMED_MAX: usize = 3;
 
 /// The number of a line, from 1.
 type Number = u64;
 
-/// A line as a server, or with the reason why it is none.
+/// A line number, with the parsed actor or the reason why the line is invalid.
 type Line = (Number, Result<Saved, String>);
 
-/// What became of the lines so far.
+/// The outcomes of the lines so far.
 #[derive(Default)]
 struct Tally {
     new: u64,
@@ -46,14 +47,14 @@ struct Tally {
     named: Vec<(Number, String)>,
 }
 
-/// The lines of a file.
+/// Reads a file line by line.
 struct Lines {
     file: BufReader<File>,
     last: Number,
     check: Check,
 }
 
-/// Carries the command out. `is_input_free`: the shell takes no commands from standard input.
+/// Runs the command. `is_input_free`: the shell reads no commands from standard input.
 pub(crate) async fn import(
     place: &Place,
     file: &str,
@@ -152,7 +153,8 @@ async fn take_all(
     }
 }
 
-/// Gives servers to the node. Those that need another try stay in `open`, and the reason for one of them is returned.
+/// Sends actors to the node. Those that need a retry stay in `open`, and the reason for one of them
+/// is returned.
 async fn give(
     orders: &Orders<'_>,
     open: &mut Vec<(Number, Saved)>,
@@ -183,7 +185,7 @@ async fn give(
 impl Lines {
     fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = BufReader::new(File::open(path)?);
-        // A folder can be opened, but not read.
+        // A directory can be opened, but not read.
         file.fill_buf()?;
         Ok(Self {
             file,
@@ -235,7 +237,7 @@ impl Lines {
         }
     }
 
-    /// The lines for one order. Empty at the end of the file.
+    /// Reads the lines for one request. Empty at the end of the file.
     fn next_ones(&mut self) -> Result<Vec<Line>, String> {
         let (mut read, mut bytes, mut text) = (Vec::new(), 0, Vec::new());
         while read.len() < SERVERS_MAX && bytes < ORDER_BYTES && self.next_line(&mut text)? {

@@ -1,4 +1,5 @@
-//! One server as one line of JSON. Users keep such files, so every later release reads each line that this one writes.
+//! The export format: one actor as one line of JSON. Users keep such files, so every later release
+//! must read each line that this one writes.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +14,14 @@ use crate::http::json;
 /// Windows begins some files with this.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// No name is longer: that of a type, or of a server.
+/// The longest name of a type or of an actor.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// The most characters of a reason, since it may quote the line.
+/// The maximum length of an error text in characters, since it may quote the line.
 const REASON_MAX: usize = 200;
 
-/// An unknown field is an error: it may be misspelt, or have something that a later release must not lose.
+/// An unknown field is an error: it may be misspelt, or hold data from a later release that must
+/// not be lost.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line<V> {
@@ -58,7 +60,7 @@ struct Timer {
     call: Value,
 }
 
-/// Appends the line of a server, with its end.
+/// Serializes an actor, and appends it as a line with its newline.
 pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), String> {
     let Saved {
         server,
@@ -106,7 +108,7 @@ pub(super) fn trimmed(text: &[u8]) -> &[u8] {
     text.trim_ascii()
 }
 
-/// Reads a line. None if it is empty.
+/// Parses a line. None if it is empty.
 pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
     let text = trimmed(text);
     if text.is_empty() {
@@ -159,7 +161,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
             .map(timer)
             .collect::<Result<_, String>>()?,
     };
-    // The node would not get a longer order, and so could not refuse the one line.
+    // A longer request would not reach the node, which then could not refuse this line alone.
     if content.weight() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
         return Err("its name, its state or its timers are longer than any server's".to_owned());
     }
@@ -171,7 +173,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
     }))
 }
 
-/// The error without its line, which is always the first.
+/// The error text without its line number, which is always 1.
 fn reason(error: serde_json::Error) -> String {
     let text = error.to_string();
     let what = text

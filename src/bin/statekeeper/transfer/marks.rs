@@ -1,4 +1,4 @@
-//! The marks by which `import` tells a complete export from an incomplete one.
+//! The start and end marks by which `import` detects a truncated or otherwise incomplete export.
 //!
 //! ```text
 //!   {…,"version":{"generation":3,"number":1,"export_start":true},…}
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-/// The marks of one line. The only line of an export has both.
+/// The marks of one line. An export of a single line has both.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Marks {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -31,7 +31,7 @@ pub(super) struct End {
     pub(super) missing: BTreeSet<String>,
 }
 
-/// Adds up the lines and the marks of a file.
+/// Counts the lines and the marks of a file.
 #[derive(Default)]
 pub(super) struct Check {
     lines: u64,
@@ -87,7 +87,7 @@ fn marks_of(line: &[u8]) -> Option<Marks> {
     struct Line {
         version: Marks,
     }
-    // The search spares almost all lines a second parse.
+    // The substring search saves almost all lines a second parse.
     let line = str::from_utf8(line).ok();
     let line = line.filter(|line| line.contains("\"export_"))?;
     Some(serde_json::from_str::<Line>(line).ok()?.version)

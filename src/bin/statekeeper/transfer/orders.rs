@@ -1,4 +1,5 @@
-//! Gives a node the orders of one export or import, and waits while its cluster cannot answer.
+//! The shell's client for one export or import: sends the requests to a node, and retries while the
+//! cluster cannot answer.
 
 use std::time::Duration;
 
@@ -8,18 +9,19 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::place::Place;
 
-/// How long a cluster may refuse the first order, and a later one. Work that has begun outlasts the loss of a node.
+/// The retry timeouts of the first request and of later ones. A transfer that has begun outlasts
+/// the loss of a node.
 const FIRST_MAX: Duration = Duration::from_secs(5);
 const LATER_MAX: Duration = Duration::from_secs(60);
-/// How long a node may take to answer one order.
+/// The timeout for the node's reply to one request.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The way to the node.
+/// Sends transfer requests to one node.
 pub(super) struct Orders<'a> {
     place: &'a Place,
     patience: Duration,
-    /// Since when the cluster has refused.
+    /// Since when the cluster has been refusing requests.
     refused: Option<Instant>,
 }
 
@@ -32,7 +34,7 @@ impl<'a> Orders<'a> {
         }
     }
 
-    /// Gives one order. An error is the reason, for the user.
+    /// Sends one request. An error is a text for the user.
     pub(super) async fn give(&self, order: &Order) -> Result<Reply, String> {
         let line = format!("{} {}", transfer::ORDER, transfer::word(order));
         let answer = timeout(
@@ -53,12 +55,13 @@ impl<'a> Orders<'a> {
         transfer::of_word(lines.first().map_or("", String::as_str))
     }
 
-    /// Notes that an order was carried out.
+    /// Records that a request has succeeded, which resets the retry timeout.
     pub(super) fn went_on(&mut self) {
         (self.patience, self.refused) = (LATER_MAX, None);
     }
 
-    /// Waits for the next try, or gives the reason back if the cluster has refused for too long.
+    /// Sleeps before the next retry. Returns `reason` as an error if the cluster has refused for
+    /// too long.
     pub(super) async fn pause(&mut self, reason: String) -> Result<(), String> {
         if self.refused.get_or_insert_with(Instant::now).elapsed() > self.patience {
             return Err(reason);
@@ -68,7 +71,7 @@ impl<'a> Orders<'a> {
     }
 }
 
-/// The reason for a reply that does not fit its order.
+/// The error text for a reply that does not match its request.
 pub(super) fn unexpected() -> String {
     "the node has answered something else; run the same release on both sides".to_owned()
 }

@@ -1,4 +1,5 @@
-//! `--export-stores`: writes an export from the stores of stopped nodes to standard output, and reports on standard error what it read.
+//! `--export-stores`: an offline export from the stores of stopped nodes. It writes the export to
+//! standard output, and reports on standard error what it read.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -12,7 +13,7 @@ use super::output::Output;
 use crate::command::ALLOW_INCOMPLETE;
 use crate::render;
 
-/// Carries the option out. An error is a text for the user.
+/// Runs the offline export. An error is a text for the user.
 pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
     let merge = Merge::read(paths).map_err(|why| format!("nothing was exported: {why}"))?;
     merge.stores().iter().for_each(|it| report(&describe(it)));
