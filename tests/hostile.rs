@@ -1,8 +1,9 @@
-//! Messages that no node of ours sends, by the thousand: cut, changed, moved to other epochs, senders and keys, or
-//! made up. Nothing of that may end a node, make it hold more than its limits, or spoil its books.
+//! Fuzzes the protocol with thousands of messages that no correct node sends: truncated, mutated,
+//! moved to other epochs, senders and keys, or generated. None may crash a node, make it exceed its
+//! limits, or corrupt its accounting of pending requests.
 //!
-//! Each run is a seed: a cluster of machines with valid traffic, of which the hostile messages are made.
-//! `HOSTILE_SEED=17 cargo test --test rules hostile::` runs one seed.
+//! Each seed runs a cluster of state machines, whose valid traffic is the source of the hostile
+//! messages. `HOSTILE_SEED=17 cargo test --test rules hostile::` runs one seed.
 
 mod members;
 mod mutate;
@@ -18,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use crate::support::depth::at_depth;
 
-/// Runs one seed after the other until the time is up, and a few at least, however slow the machine is.
+/// Runs seeds until the time is up, and at least a few, however slow the machine is.
 fn for_seeds(what: &str, run: impl Fn(u64)) {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     if let Some(seed) = number("HOSTILE_SEED") {
@@ -41,7 +42,8 @@ fn for_seeds(what: &str, run: impl Fn(u64)) {
     eprintln!("{what}: {seeds} seeds");
 }
 
-/// Keeps what a node did not survive: add the file to `tests/corpus`, where every run tries it again.
+/// Saves the attacks that a node did not survive. Add the file to `tests/corpus`, which every run
+/// replays.
 fn keep<T: Serialize>(what: &str, seed: u64, attacks: &[T]) {
     let bytes = postcard::to_stdvec(attacks).expect("an encoding");
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{what}-{seed}"));
@@ -49,7 +51,7 @@ fn keep<T: Serialize>(what: &str, seed: u64, attacks: &[T]) {
     eprintln!("kept in {}; it belongs into tests/corpus", file.display());
 }
 
-/// What was kept of the attacks on `what`.
+/// The attacks on `what` that are saved in the corpus.
 fn kept<T: DeserializeOwned>(what: &str) -> Vec<Vec<T>> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
     let mut files: Vec<_> = std::fs::read_dir(corpus)

@@ -1,11 +1,12 @@
 //! L1, model-checked: a serving node is in every decided view.
 //!
-//! The nodes' leases are the real [`Lease`] machines, under discrete time. The agreement is abstract (one candidate per
-//! epoch, decided by votes of a majority of the view before), but every vote obeys the real guard. States that differ
-//! only in what the clock shows are one: deadlines are compared as seen from now.
+//! The nodes run the real [`Lease`] state machines in discrete time. Consensus is abstracted (one
+//! candidate per epoch, decided by a majority of the previous view), but every vote obeys the real
+//! lease guard. States that differ only in the absolute time are equal: deadlines are compared
+//! relative to now.
 //!
-//! A node may crash; afterwards, and never before, it may become known dead (its guardian's obituary, a newer
-//! incarnation at its address, the operator's word): then no vote waits for it.
+//! A node may crash. Only after that may it become known dead (by its guardian's death notice, a
+//! newer incarnation at its address, or an operator's `forget`), and then no vote waits for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -29,15 +30,15 @@ struct Config {
     /// L and G, in ticks.
     lease: u64,
     promise: u64,
-    /// L and G that the members may take over.
+    /// The L and G of a new cluster config that the members may adopt.
     others: Option<(u64, u64)>,
     epoch_max: usize,
     crashes: u8,
     /// Pongs may arrive late.
     late: bool,
-    /// Pongs may leave late, with a heartbeat of the ponger.
+    /// Pongs may be delayed, and piggybacked on the ponger's heartbeat.
     owed: bool,
-    /// A death may be declared that is none.
+    /// A live node may be falsely declared dead.
     liar: bool,
     planted: Planted,
 }
@@ -54,19 +55,19 @@ struct Node {
 struct State {
     now: Millis,
     nodes: BTreeMap<Place, Node>,
-    /// The view of epoch `i + 1` at place `i`.
+    /// The view of epoch `i + 1` is at index `i`.
     views: Vec<View>,
     candidate: Option<View>,
     votes: BTreeSet<Place>,
     crashed: BTreeSet<Place>,
     dead: Vec<NodeId>,
-    /// Pongs on their way: from whom, to whom, in which epoch, and when the ping was sent.
+    /// Pongs in flight: sender, receiver, epoch, and when the ping was sent.
     pongs: BTreeSet<(Place, Place, usize, Millis)>,
-    /// The pong that waits at a node: from whom, to whom, and when the ping was sent.
+    /// The delayed pong: sender, receiver, and when the ping was sent.
     owed: Option<(Place, Place, Millis)>,
 }
 
-/// What of a state matters.
+/// The projection by which states are compared.
 type Whole<'a> = (
     (
         BTreeMap<Place, Essence>,
@@ -79,7 +80,7 @@ type Whole<'a> = (
     &'a [NodeId],
 );
 
-/// What of a node matters: its epoch, its vote, and each deadline as seen from now.
+/// The projection of a node: its epoch, its vote, and each deadline relative to now.
 type Essence = (usize, bool, Vec<(Millis, Millis)>);
 
 impl State {
@@ -127,17 +128,17 @@ impl Hash for State {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Action {
     Tick,
-    /// A ping of `to`, and its pong by `from`.
+    /// A ping from `to`, and the pong from `from`.
     Pong {
         from: Place,
         to: Place,
     },
-    /// A ping of `to`, whose pong waits at `from`.
+    /// A ping from `to`, whose pong `from` delays.
     Owe {
         from: Place,
         to: Place,
     },
-    /// That pong leaves, and arrives.
+    /// The delayed pong is sent, and arrives.
     Pay,
     /// A late pong arrives.
     Arrive(Place, Place, usize, Millis),
@@ -145,7 +146,7 @@ enum Action {
     Vote(Place),
     Install(Place, usize),
     Crash(Place),
-    /// Somebody vouches for a death.
+    /// A node is declared dead.
     Declare(Place),
 }
 
@@ -171,8 +172,8 @@ fn terms((lease, promise): (u64, u64)) -> Terms {
 }
 
 impl Config {
-    /// The next view if the members take over other terms: it changes nothing else, and comes when all have installed the last
-    /// view.
+    /// The next view if the members adopt the new cluster config. It changes nothing else, and
+    /// comes once all have installed the last view.
     fn with_other_terms(&self, state: &State) -> Option<View> {
         let last = state.views.len() - 1;
         let view = &state.views[last];
@@ -265,7 +266,7 @@ impl Model for Config {
             for (to, other) in &state.nodes {
                 if at != to && node.epoch == other.epoch {
                     actions.push(Action::Pong { from: *at, to: *to });
-                    // One that waits is enough.
+                    // One delayed pong at a time is enough.
                     if self.owed && state.owed.is_none() {
                         actions.push(Action::Owe { from: *at, to: *to });
                     }
@@ -321,7 +322,7 @@ impl Model for Config {
         match action {
             Action::Tick => {
                 state.now = now + TICK;
-                // Older ones count for nothing, with the defect as well: nobody is evicted so late.
+                // Older pongs have no effect, even with the defect: no eviction comes that late.
                 let longest = self.lease.max(self.others.map_or(0, |others| others.0));
                 let oldest = Millis(2 * longest * TICK.0);
                 let now = state.now;
@@ -342,7 +343,7 @@ impl Model for Config {
                     .lease
                     .ponged(now, &member(to).id)
                 {
-                    // One copy is enough to come late.
+                    // One late duplicate at a time is enough.
                     if self.late && state.pongs.is_empty() {
                         let epoch = state.nodes.get(&to)?.epoch;
                         state.pongs.insert((from, to, epoch, now));
@@ -429,10 +430,10 @@ impl Model for Config {
     }
 }
 
-/// So many states are visited at `TEST_DEPTH=quick`, and all at the other depths.
+/// The number of states visited at `TEST_DEPTH=quick`. The other depths visit all.
 const FIRST: usize = 3_000;
 
-/// Explores every state: there are exactly so many, and none of them is wrong.
+/// Explores every state, and checks that none violates L1 and that there are exactly `states`.
 fn check(config: Config, states: usize) {
     let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().threads(2).target_state_count(states_max);
@@ -533,7 +534,7 @@ fn declaring_a_living_node_dead_lets_an_evicted_node_serve() {
     });
 }
 
-/// The members take over a shorter lease, or a longer one, and then one of them may be voted out.
+/// The members adopt a shorter or a longer lease, and then one of them may be voted out.
 const SHORTER: Config = Config {
     lease: 2,
     promise: 2,
@@ -557,7 +558,8 @@ fn a_serving_node_is_in_every_decided_view_though_the_members_take_over_another_
     );
 }
 
-/// At `TEST_DEPTH=quick` it need not be among the first states.
+/// Checks that the model finds a violation. At `TEST_DEPTH=quick` it need not be among the states
+/// visited.
 fn assert_caught(config: Config) {
     let states_max = at_depth(5 * FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().target_state_count(states_max);

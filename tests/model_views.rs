@@ -1,11 +1,12 @@
 //! V1, model-checked: no epoch has two decided views.
 //!
-//! The nodes are the real [`Agreement`] machines. The network is a set of messages that only grows: whatever was sent
-//! may arrive at any time, any number of times, or never. Nodes crash; a crash may become known. What these runs
-//! leave out (the lease, which only delays votes) is in `model_lease.rs`.
+//! The nodes run the real [`Agreement`] (Paxos) state machines. The network is a set of messages
+//! that only grows: any message sent may arrive at any time, any number of times, or never. Nodes
+//! crash, and a crash may become known. The lease only delays votes, so it is left out here and
+//! checked in `model_lease.rs`.
 //!
-//! A crashed process may come back: with the next incarnation it is nobody's acceptor. An outsider that knows the view
-//! may try to propose, and is not let.
+//! A crashed process may restart, but its new incarnation is not an acceptor. A non-member that
+//! knows the view may try to propose, and is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -23,7 +24,7 @@ type Place = usize;
 struct Config {
     members: &'static [Place],
     joiners: &'static [Place],
-    /// Who proposes, and who crashes or gets evicted.
+    /// The nodes that propose, and the nodes that crash or are evicted.
     proposers: &'static [Place],
     crashing: &'static [Place],
     /// How many proposals are started, and how many nodes crash.
@@ -31,7 +32,7 @@ struct Config {
     crashes: u8,
     epoch_max: u64,
     evicted_max: usize,
-    /// A death may be declared that is none.
+    /// A live node may be falsely declared dead.
     liar: bool,
     planted: Planted,
 }
@@ -97,7 +98,7 @@ impl Config {
         Node { view, agreement }
     }
 
-    /// Carries the machine's effects out; what it tells itself arrives at once.
+    /// Carries out a state machine's effects. Its messages to itself arrive at once.
     fn perform(&self, state: &mut State, at: Place, effects: Vec<Effect>) {
         let view = state.nodes[&at].view.clone();
         let mut own = Vec::new();
@@ -118,7 +119,8 @@ impl Config {
                 }
             };
             for to in to {
-                // What only tells a proposer which round to outbid speeds it up; here it counts as lost.
+                // A rejection only speeds a proposer up by naming the round to outbid, so here it
+                // counts as lost.
                 if matches!(&msg, Msg::Promise { ballot, .. } if ballot.node != to) {
                     continue;
                 }
@@ -150,7 +152,7 @@ impl Config {
         self.perform(state, at, effects);
     }
 
-    /// Whom a member may wish for: somebody evicted, somebody admitted, or both.
+    /// The desired views that a member may propose: with evictions, an admission, or both.
     fn wishes(&self, state: &State, at: Place, view: &View, wishes: &mut Vec<View>) {
         let others: Vec<NodeId> = view
             .ids()
@@ -184,8 +186,9 @@ impl Config {
         }
     }
 
-    /// Drops letters that change nothing, now and for ever, to keep the states few: those to the crashed, of past
-    /// epochs, of ballots that are over, and those that arrived (a copy of them changes nothing either).
+    /// Reduces the state space by dropping messages that can never have an effect: those to crashed
+    /// nodes, of past epochs or superseded ballots, and those already delivered (a duplicate
+    /// changes nothing).
     fn tidy(&self, state: &mut State) {
         let (nodes, crashed) = (&state.nodes, &state.crashed);
         state.net.retain(|letter| {
@@ -351,7 +354,7 @@ impl Model for Config {
                 let incarnation = NodeId::next_incarnation(0, Some(incarnation), self.planted);
                 let id = NodeId { name, incarnation };
                 if !view.contains(&id) {
-                    return None; // one of the joiners
+                    return None; // it would be just another joiner
                 }
                 state.crashed.remove(&at);
                 state.nodes.insert(at, self.node(&id, &view));
@@ -377,10 +380,10 @@ impl Model for Config {
     }
 }
 
-/// So many states are visited at `TEST_DEPTH=quick`, and all at the other depths.
+/// The number of states visited at `TEST_DEPTH=quick`. The other depths visit all.
 const FIRST: usize = 3_000;
 
-/// Explores every state: there are exactly so many, and none of them is wrong.
+/// Explores every state, and checks that none violates V1 and that there are exactly `states`.
 fn check(config: Config, half: bool, states: usize) {
     let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().threads(2).target_state_count(states_max);
@@ -396,7 +399,8 @@ fn check(config: Config, half: bool, states: usize) {
     assert_eq!(checker.unique_state_count(), states);
 }
 
-/// At `TEST_DEPTH=quick` it need not be among the first states.
+/// Checks that the model finds a violation. At `TEST_DEPTH=quick` it need not be among the states
+/// visited.
 fn assert_caught(config: Config) {
     let states_max = at_depth(5 * FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().target_state_count(states_max);
@@ -443,7 +447,7 @@ fn three_never_fork() {
     check(THREE, false, 91_770);
 }
 
-/// A promise can name views of two ballots only if there are three.
+/// Promises can report accepted views of two different ballots only if there are three ballots.
 const THREE_BALLOTS: Config = Config {
     crashing: &[1, 2],
     proposals: 3,
@@ -458,7 +462,7 @@ fn three_never_fork_in_three_ballots() {
 
 #[test]
 fn four_never_fork() {
-    // With one crash as well it is 232 357 states and 17 s.
+    // With one crash as well, this takes 232 357 states and 17 s.
     check(Config { crashes: 0, ..FOUR }, false, 57_389);
 }
 

@@ -1,4 +1,4 @@
-//! Whole nodes under bounded deviations from a default schedule: see [`whole`].
+//! Model-checks whole nodes under bounded deviations from a default schedule: see [`whole`].
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -37,7 +37,7 @@ const THREE: Cfg = Cfg {
     planted: Planted::NONE,
 };
 
-/// The same of two.
+/// Two members of one cluster.
 const TWO: Cfg = Cfg { nodes: 2, ..THREE };
 
 struct Explored {
@@ -46,10 +46,11 @@ struct Explored {
     violated: Option<(&'static str, Path<World, Action>)>,
 }
 
-/// So many states are visited of a configuration that is too large for the depth; a quarter of them at `TEST_DEPTH=quick`.
+/// The number of states visited in a configuration that is too large for the test depth; a quarter
+/// of that at `TEST_DEPTH=quick`.
 const FIRST: usize = 2_000;
 
-/// Visits the states, at most about so many, or stops at the first violation of a check that counts.
+/// Visits up to about `states_max` states, and stops at the first violation of a check in `counts`.
 fn explore(cfg: &Cfg, states_max: usize, counts: &[&'static str]) -> Explored {
     let start = Instant::now();
     let counts: BTreeSet<&'static str> = counts.iter().copied().collect();
@@ -72,7 +73,8 @@ fn explore(cfg: &Cfg, states_max: usize, counts: &[&'static str]) -> Explored {
     }
 }
 
-/// Every state keeps every check, these goals are reached, and there are exactly so many states.
+/// Asserts that every state passes every check, that the `goals` are reached, and that there are
+/// exactly `states` states.
 fn holds(cfg: &Cfg, goals: &[&str], states: usize) {
     holds_within(
         cfg,
@@ -82,7 +84,8 @@ fn holds(cfg: &Cfg, goals: &[&str], states: usize) {
     );
 }
 
-/// Those that are visited keep every check. If these are all, the goals are reached, and there are exactly so many.
+/// Asserts that every visited state passes every check. If the search is exhaustive, also asserts
+/// the goals and the state count.
 fn holds_within(cfg: &Cfg, goals: &[&str], states: usize, states_max: usize) {
     let explored = explore(cfg, states_max, &checks::ALL);
     if let Some((check, path)) = explored.violated {
@@ -303,7 +306,7 @@ fn nodes_that_connect_in_a_circle_become_one_cluster() {
     );
 }
 
-/// Three nodes that were given one list.
+/// Three nodes that share one list.
 const LISTED: Cfg = Cfg {
     listed: true,
     reckless: true,
@@ -414,7 +417,7 @@ fn everything_that_fits() {
     }
 }
 
-/// The checks find deliberate defects also where everything works together; two are found only here.
+/// The checks also find planted defects in whole nodes. Two defects are found only here.
 #[cfg(debug_assertions)]
 mod defects {
     use statekeeper::protocol::defect::Defect;

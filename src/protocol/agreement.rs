@@ -1,6 +1,7 @@
-//! One single-decree Paxos instance (Lamport, "Paxos made simple", 2001): the members of the installed view decide the view
-//! that follows it. Promises and accepted views are kept in memory only. That is sound, since a restarted process is
-//! another identity, which has no vote here.
+//! Consensus on the next view: one instance of single-decree Paxos (Lamport, "Paxos made simple",
+//! 2001), whose acceptors are the members of the installed view. Promises and accepted views are
+//! not persisted. That is safe because a restarted process is a new incarnation, which has no vote
+//! in this instance.
 //!
 //! ```text
 //! proposer        Prepare{b, out}      Accept{b, view}        decided
@@ -8,15 +9,17 @@
 //! acceptors       Promise{b, accepted}   Accepted{b}
 //! ```
 //!
-//! The lease guards the votes (see [`super::lease`]). *Safety* needs this only at `Accept`, the vote that counts for a
-//! view: an acceptor accepts no view while its own promise to a member that this view evicts still runs. For *liveness*,
-//! `Prepare` also names the members that its proposer wants to evict: an acceptor stops ponging them at once, and promises
-//! the ballot only after its promises to them have run out. So it does not sit wedged, ponging nobody, for that time, and
-//! phase 2 needs no further waiting, unless the value rule brought in another view.
+//! The lease guards the votes (see [`super::lease`]). *Safety* needs the guard only at `Accept`,
+//! the vote that counts for a view: an acceptor accepts no view that evicts a member to which it
+//! has an unexpired lease promise. For *liveness*, `Prepare` already names the members that the
+//! proposer wants to evict. An acceptor stops ponging them at once, and promises the ballot only
+//! after its lease promises to them have expired. So it keeps ponging the other members during that
+//! wait. Phase 2 needs no further wait, unless the value rule substituted another view.
 //!
 //! Rule: **Agreement** (views).
 //!
-//! [`Agreement`] owns the ballots, the accepted view and the proposal. Its caller tells it who is dead, and what the lease allows.
+//! [`Agreement`] owns the ballots, the accepted view and the proposal. Its caller supplies the
+//! known dead, and the evictions that the lease allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,10 +29,11 @@ use super::defect::{Defect, Planted};
 use super::types::NodeId;
 use super::view::View;
 
-/// Rounds above this are ignored: no honest node gets there, and nobody could outbid the greatest round.
+/// Higher rounds are ignored: no correct node reaches them, and nobody could outbid the maximum
+/// round.
 const ROUND_MAX: u64 = 1 << 48;
 
-/// Numbers a proposal; no two proposers ever share one.
+/// A proposal number. Two proposers never share one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Ballot {
     /// Greater than every round that the proposer has seen.
@@ -38,18 +42,19 @@ pub struct Ballot {
     pub node: NodeId,
 }
 
-/// A step of the agreement, from member to member.
+/// A Paxos message (a *step*) between members.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Msg {
     /// Phase 1: the proposer asks for the right to propose.
     Prepare {
-        /// Its ballot.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// The members that the proposer wants to evict. They get no more pongs, so that the promises to them run out.
+        /// The members that the proposer wants to evict. They get no more pongs, so that the lease
+        /// promises to them expire.
         out: Vec<NodeId>,
     },
-    /// The sender votes for no lower ballot any more. To the proposer of a lower ballot this is a refusal, which names the
-    /// ballot to outbid.
+    /// The sender will not vote for a lower ballot. To the proposer of a lower ballot this is a
+    /// rejection (nack), which names the ballot to outbid.
     Promise {
         /// The ballot promised.
         ballot: Ballot,
@@ -58,9 +63,10 @@ pub enum Msg {
     },
     /// Phase 2: the proposer asks for votes.
     Accept {
-        /// Its ballot.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// The view: its own wish, or the accepted one of the highest ballot among the promises.
+        /// The accepted view with the highest ballot among the promises, or else the proposer's
+        /// desired view.
         view: View,
     },
     /// The sender voted for the view of that ballot.
@@ -70,7 +76,7 @@ pub enum Msg {
     },
 }
 
-/// An action that the agreement wants its caller to carry out.
+/// An action for the caller to carry out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
     /// Send to one member, which can be this node itself.
@@ -82,18 +88,19 @@ pub enum Effect {
     },
     /// Send to every member, this node included: its own vote counts like any other.
     Broadcast(Msg),
-    /// The lease does not allow the vote that the received step asks for yet. Pass the step in again later.
+    /// The lease does not yet allow the vote that the received message asks for. Deliver the
+    /// message again later.
     Wait,
     /// This view is decided.
     Decided(View),
 }
 
-/// One node's role in the decision on one epoch: always an acceptor, at times a proposer.
+/// One node's Paxos state for one epoch: always an acceptor, sometimes also a proposer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Agreement {
     me: NodeId,
     acceptors: Vec<NodeId>,
-    /// The highest round seen, own ones included.
+    /// The highest round seen, including this node's own.
     round: u64,
     promised: Option<Ballot>,
     accepted: Option<(Ballot, View)>,
@@ -117,10 +124,10 @@ enum Phase {
     Votes { view: View, votes: BTreeSet<NodeId> },
 }
 
-/// Whether `votes` decide for `members`: more than half of them, or exactly half when all the others are known dead. Only
-/// votes of members count, and `me`, the node that counts them, must have voted as well: it lives, so nobody can know it
-/// dead and decide with the other half. An outsider could still decide with one half after the last node of that half is
-/// gone.
+/// Whether `votes` are a quorum of `members`: a majority, or exactly half if all the others are
+/// known dead. Only members' votes count. `me`, the node that counts, must be among the voters: it
+/// is alive, so the other half cannot know it dead and decide too. A non-member could otherwise
+/// decide with the votes of one half after all of that half had died.
 pub fn is_quorum<'a>(
     me: &NodeId,
     members: &[NodeId],
@@ -144,7 +151,7 @@ pub fn is_quorum<'a>(
 }
 
 impl Agreement {
-    /// The instance in which the members of `view` decide what follows it.
+    /// Creates the instance in which the members of `view` decide the next view.
     pub fn new(me: NodeId, view: &View) -> Self {
         let acceptors = view.ids().cloned().collect();
         Self {
@@ -159,35 +166,36 @@ impl Agreement {
         }
     }
 
-    /// Sets whether all nodes outside of this view follow this node, each in its present life. While they do, all members
-    /// that are not known dead can decide together, although they are fewer than half: no other node is left that could
-    /// know of another decision.
+    /// Sets whether all nodes outside this view follow this node, each in its current incarnation.
+    /// While they do, the members that are not known dead can decide unanimously even if they are
+    /// fewer than half: no node is left that could know of another decision.
     pub fn let_survivors_decide(&mut self, everybody_follows: bool) {
         self.survivors_decide = everybody_follows;
     }
 
-    /// Breaks a rule on purpose; only builds with debug assertions have something to plant.
+    /// Plants a defect. Only builds with debug assertions have defects.
     #[doc(hidden)]
     pub fn plant(&mut self, planted: impl Into<Planted>) {
         self.planted = planted.into();
     }
 
-    /// Whether this node has voted. If so, it pongs nobody and does not count itself until the next install.
+    /// Whether this node has voted. If so, it sends no pongs and does not count itself for its
+    /// lease until it installs the next view.
     pub fn voted(&self) -> bool {
         self.promised.is_some()
     }
 
-    /// The view that this node has accepted last. It may be decided already.
+    /// The view that this node accepted last. It may be decided already.
     pub fn accepted(&self) -> Option<&View> {
         self.accepted.as_ref().map(|(_, view)| view)
     }
 
-    /// Whether a proposal of this node is under way.
+    /// Whether this node has a proposal in progress.
     pub fn proposing(&self) -> bool {
         self.proposal.is_some()
     }
 
-    /// The view that this node wants to propose. The agreement may decide another one.
+    /// The desired view of this node's proposal. Paxos may decide a different one.
     pub fn wish(&self) -> Option<&View> {
         self.proposal.as_ref().map(|p| &p.wish)
     }
@@ -206,7 +214,7 @@ impl Agreement {
             .collect()
     }
 
-    /// Starts a proposal under a new ballot, in place of any earlier one of this node.
+    /// Starts a proposal under a new ballot, replacing any earlier proposal of this node.
     pub fn propose(&mut self, wish: View, effects: &mut Vec<Effect>) {
         if !self.has_part(&self.me) {
             return;
@@ -227,7 +235,7 @@ impl Agreement {
         effects.push(Effect::Broadcast(Msg::Prepare { ballot, out }));
     }
 
-    /// Sends the current step again to the members that have not answered it.
+    /// Retransmits the current phase's message to the members that have not answered.
     pub fn resend(&self, effects: &mut Vec<Effect>) {
         let Some(Proposal {
             ballot,
@@ -261,13 +269,13 @@ impl Agreement {
         }));
     }
 
-    /// Drops this node's proposal. The votes that it has given stay valid.
+    /// Drops this node's proposal. The votes that this node has cast stay valid.
     pub fn abandon(&mut self) {
         self.proposal = None;
     }
 
-    /// Handles a received step. `dead` lists the known dead. `may_evict` says whether the lease allows a vote that evicts
-    /// the given members.
+    /// Handles a received message. `dead` lists the known dead. `may_evict` returns whether the
+    /// lease allows a vote that evicts the given members.
     pub fn receive(
         &mut self,
         from: &NodeId,
@@ -294,8 +302,8 @@ impl Agreement {
         self.acceptors.contains(id) || self.planted.has(Defect::Outsider)
     }
 
-    /// Counts the promises or votes, and takes the next step if they are enough. Also called when another member is known
-    /// dead.
+    /// Counts the promises or votes, and advances the proposal if they are a quorum. Also called
+    /// when another member becomes known dead.
     pub fn reconsider(&mut self, dead: &[NodeId], effects: &mut Vec<Effect>) {
         let survivors_decide = self.survivors_decide;
         let are_survivors = |votes: &BTreeSet<&NodeId>| {
@@ -324,9 +332,10 @@ impl Agreement {
                 if !quorum && !survivors && !self.planted.has(Defect::NoPhase1) {
                     return;
                 }
-                // The value rule: a view that may be decided already must be proposed again. Survivors ignore accepted
-                // views: all survivors have promised, so none has installed such a view, and it may evict survivors in
-                // favour of the dead.
+                // The value rule: a view that may be decided already must be proposed again.
+                // Survivors without a quorum ignore accepted views. All of them have promised, so
+                // none has installed such a view, and it might evict survivors in favour of the
+                // dead.
                 let accepted = promises.values().flatten();
                 let highest = match self.planted.has(Defect::LowestAccepted) {
                     true => accepted.min_by(|a, b| a.0.cmp(&b.0)),
@@ -404,7 +413,7 @@ impl Agreement {
                 promises.entry(from.clone()).or_insert(accepted);
                 self.reconsider(dead, effects);
             }
-            Some(_) | None => {} // late, or a refusal
+            Some(_) | None => {} // late, or a rejection
         }
     }
 
@@ -424,7 +433,7 @@ impl Agreement {
             .as_ref()
             .is_some_and(|(accepted, other)| *accepted == ballot && *other != view)
         {
-            return; // one ballot, two views: no honest proposer does that
+            return; // one ballot, two views: no correct proposer does that
         }
         if !may_evict(&self.evicted(&view)) {
             return effects.push(Effect::Wait);
@@ -457,7 +466,8 @@ impl Agreement {
         }
     }
 
-    /// Whether this node may vote in that ballot. If it has promised a higher one, it tells the proposer.
+    /// Whether this node may vote in `ballot`. If it has promised a higher ballot, it sends the
+    /// proposer a rejection.
     fn admissible(&mut self, ballot: &Ballot, from: &NodeId, effects: &mut Vec<Effect>) -> bool {
         if ballot.round > ROUND_MAX {
             return false;

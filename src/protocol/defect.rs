@@ -1,7 +1,9 @@
-//! Deliberate defects: each breaks one rule of the protocol on purpose, so that the checks prove that they can fail.
+//! Planted defects (mutation testing): each breaks one protocol rule on purpose, to prove that the
+//! tests and model checks can fail.
 //!
-//! A defect is planted when a machine is created, and checked by one small expression at the rule that it breaks. Only
-//! builds with debug assertions can plant one: in any other build a [`Planted`] is empty and takes no space.
+//! A defect is planted when a state machine is created, and takes effect through one small
+//! condition in the rule that it breaks. Only builds with debug assertions can plant one. In other
+//! builds [`Planted`] is zero-sized.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +18,7 @@ macro_rules! defects {
         }
 
         impl Defect {
-            /// All defects: first those of the data, then those of the views, of the disks, and those of the leases.
+            /// All defects, grouped by subject: data, views, durability, leases.
             pub const ALL: &[Self] = &[$(Self::$name),*];
         }
     };
@@ -25,91 +27,100 @@ macro_rules! defects {
 defects! {
     /// The home has authority without waiting for the barrier.
     NoBarrier,
-    /// The home waits for the barrier only before it says 'nobody owns it'. If it holds a record, it grants the key at
-    /// once.
+    /// The home waits for the barrier only before it answers that a key has no owner. If it holds a
+    /// record, it grants the key at once.
     KnownRecordsAtOnce,
     /// Keepers accept writes of earlier epochs, and owners count acknowledgements of earlier epochs.
     NoEpochCheckOnPut,
     /// A node accepts a grant of an earlier epoch.
     LateGrant,
-    /// An acknowledgement counts for the oldest frame that waits for one, not for the frame that it names.
+    /// An acknowledgement counts for the oldest unacknowledged frame, not for the frame that it
+    /// names.
     AnyFrame,
-    /// A home that asks all members what they have of a key decides after the first answer.
+    /// Key recovery decides after the first member's answer, without waiting for all.
     PartialInquiry,
-    /// A new view passes on the records whose owner left the view, not those whose grant was never confirmed.
+    /// A view change passes on only the records whose owner left the view, not those whose grant
+    /// was never confirmed.
     OnlyDeadOwnersPushed,
-    /// A record that does not belong here any more is dropped at the install, not when the barrier is complete.
+    /// A surplus record is dropped when the view is installed, not when the barrier is complete.
     DropAtInstall,
-    /// A node is done when its copies were sent, not when they were acknowledged.
+    /// A node sends *done* once its copies are sent, not once they are acknowledged.
     DoneWithoutAcks,
     /// A record without an owner gets no second copy.
     NoOrphanCopy,
-    /// An owner sends its state if its keepers differ from those of the view before, whatever was acknowledged.
+    /// An owner sends its state only if its keepers differ from those of the previous view,
+    /// regardless of acknowledgements.
     PushByDiff,
-    /// A node that leaves counts on its keepers to have the last version of each server, without their acknowledgements.
+    /// A leaver assumes, without acknowledgements, that the keepers have the latest version of each
+    /// actor.
     KeepersPresumed,
-    /// Authority is carried over if the home did not change, also when the barrier before never completed.
+    /// Authority carries over if the home is unchanged, even if the previous barrier never
+    /// completed.
     CarryWithoutComplete,
-    /// The owner answers before its keepers acknowledged.
+    /// The owner replies before its keepers have acknowledged.
     ReplyBeforeAck,
-    /// A server answers a read by itself, even if the state that it reads is not backed up.
+    /// An actor answers a read directly, even if the state that it read is not backed up.
     ReadAhead,
-    /// The server does not get the ids of requests, so it recognises no retry.
+    /// The actor does not get request ids, so it deduplicates no retry.
     NoDedup,
-    /// A retry is answered at once, even if the changes of the first try are not backed up yet.
+    /// A retry is answered at once, even if the changes of the first attempt are not backed up yet.
     DedupReplyAtOnce,
-    /// An evicted identity may be admitted again.
+    /// An evicted incarnation may be admitted again.
     Readmit,
     /// The home grants a key to a second member while its grant to the first one is not confirmed.
     RegrantUnconfirmed,
     /// The owner counts the grant as the acknowledgement of the home's copy.
     GrantIsAck,
-    /// A node that puts a server to rest drops its own copy before the others are acknowledged.
+    /// A node that passivates an actor drops its own copy before the other copies are acknowledged.
     RestWithoutAcks,
-    /// The record of a server at rest has the version that its owner put last, not the next one.
+    /// The record of a passivated actor keeps the version of the owner's last put, instead of the
+    /// next version.
     RestSameVersion,
-    /// A node accepts a grant for a claim that it sent before it put the server to rest.
+    /// A node accepts a grant for a claim that it sent before it passivated the actor.
     GrantBeforeRest,
-    /// The record of a deleted server is dropped when the first barrier is complete, while other nodes may have older
+    /// A tombstone is dropped when the first barrier is complete, while other nodes may have older
     /// copies.
     BlankDroppedEarly,
-    /// A record of a server at rest counts as in place although there are new members.
+    /// The record of a passivated actor counts as correctly placed although members have joined.
     RestedKept,
-    /// The record of a deleted server is dropped at the next chance, while clients may still try again what they asked.
+    /// A tombstone is dropped at the first opportunity, while clients may still retry their
+    /// requests.
     BlankForgotten,
-    /// A node that forwards a request says that it has received the replies to all earlier ones, even if it has not.
+    /// A forwarding node claims to have received the replies to all its earlier requests, even if
+    /// it has not.
     UnheardForgotten,
-    /// The home makes a node the owner that does not host the server type.
+    /// The home grants a key to a node that does not host the actor type.
     AnybodyHosts,
-    /// A server carries out a late copy of a request whose reply was received and forgotten.
+    /// An actor executes a late duplicate of a request whose reply was received and evicted from
+    /// the dedup window.
     LateRequest,
-    /// A server forgets the ids of clients after a few later calls, however little time has passed.
+    /// An actor forgets client ids after a few later calls, however little time has passed.
     IdForgottenEarly,
-    /// Nobody minds which nodes share a machine.
+    /// Placement ignores which nodes share a machine.
     MachinesIgnored,
-    /// A call that was with a node when it died goes to the next node before all copies are in place again.
+    /// A possible poison message goes to the next node before all copies are back in place.
     SuspectAtOnce,
-    /// A call goes to one more node however many nodes have died with it.
+    /// A poison message is never quarantined, however many nodes have died with it.
     SuspectForever,
-    /// The casts of a handler leave before the keepers have the state that it left behind.
+    /// A handler's casts are sent before the keepers have the state that it wrote.
     CastBeforeBackup,
-    /// The backup that has the changes of a timer's call still has the timer.
+    /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
-    /// A repeated timer ends when the handler of a round fails.
+    /// A repeating timer ends when its handler fails once.
     FailureEndsRounds,
-    /// A home lists its servers before its barrier is complete.
+    /// A home answers a key scan before its barrier is complete.
     ListBeforeBarrier,
-    /// A server goes to rest although a node waits for its next change.
+    /// An actor is passivated although a node watches for its next change.
     WatchedRests,
-    /// A request follows a hint to a node that is no active member any more.
+    /// A request follows a hint to a node that is no longer an active member.
     HintUnchecked,
     /// A request goes to the new owner while earlier ones are in flight to the former owner.
     RouteIgnored,
     /// The requests that were deferred for a move count as older than the passivation, so an old grant is valid again.
     MoveKeepsClaims,
-    /// A move does not wait until the keepers have the state and all replies have left.
+    /// A move does not wait until the keepers have the state and all replies are sent.
     MoveWithoutDrain,
-    /// A move does not tell the nodes that wait for the next change of the actor.
+    /// A move does not notify the nodes that watch the actor.
     MoveForgetsWatchers,
     /// A read does not wait for a keeper that refuses copies, although no member was lost.
     ReadWithoutLoss,
@@ -120,89 +131,96 @@ defects! {
     /// A full member drops a surplus record before its new holders have acknowledged it.
     SurplusDroppedEarly,
 
-    /// The living members decide if all the others are known dead, however many these are.
+    /// The live members decide if all the others are known dead, however many those are.
     UnboundedDead,
-    /// A restarted process keeps the identity of the life before, and remembers nothing.
+    /// A restarted process reuses its previous incarnation, and remembers nothing.
     Amnesia,
     /// A proposer does not wait for promises.
     NoPhase1,
-    /// A proposer proposes the accepted view of the lowest ballot again, not that of the highest.
+    /// A proposer adopts the accepted view with the lowest ballot, not the highest.
     LowestAccepted,
     /// Half of the members decide, even if the others are not known dead.
     Half,
     /// A lost connection counts as a death.
     WrongDead,
-    /// A member counts as dead when a later life of its name is linked, even if the member still answers at its address.
+    /// A member counts as dead once a later incarnation of its name is linked, even if the member
+    /// still answers at its address.
     ClaimBelieved,
     /// A node that is not a member may propose, and count the votes.
     Outsider,
 
-    /// A node that is admitted to a degraded cluster does not hear which members were lost.
+    /// A node that joins a degraded cluster is not informed which members were lost.
     NewcomerUnwarned,
-    /// Nodes do not tell each other the names that they know.
+    /// Nodes do not gossip the names that they know.
     NamesUntold,
-    /// A leader founds a cluster, or goes on, when most of those that it knows follow it.
+    /// A leader bootstraps a cluster, or continues its own, when only a majority of the known nodes
+    /// follow it.
     MostFollow,
-    /// A leader founds a cluster with fewer nodes than those that are to begin it.
+    /// A leader bootstraps a cluster with fewer nodes than configured.
     FewBegin,
-    /// A leader does not wait until the others have answered its invitation: their greeting is enough.
+    /// A leader does not wait for the answers to its invitation: the first hellos are enough.
     GreetingIsEnough,
-    /// A leader also counts followers that are in another life than the one that greeted it.
+    /// A leader also counts followers whose incarnation differs from the one that it invited.
     AnyLifeFollows,
-    /// A node that gives up its leader looks for another one in the same life.
+    /// A node that gives up on its leader looks for another one in the same incarnation.
     OldLifeLooks,
     /// A cluster that replaces a lost one does not continue its epochs.
     AnotherCluster,
-    /// A node that hears that it was voted out drops its data at once.
+    /// A node that learns of its eviction drops its data without asking for confirmation.
     NotAskedBack,
-    /// A node does not write down whom it follows and which view it is in.
+    /// A node does not persist its membership record: whom it follows and which view it is in.
     FileLater,
-    /// A node that goes on after a loss answers clients, although it is set to wait until an operator accepts the loss.
+    /// A node serves after a possible loss, although it is configured to wait until an operator
+    /// accepts the loss.
     LossUntold,
     /// A node does not ask the nodes of its own machine that were in its cluster.
     NeighboursUnasked,
-    /// A node that looks for its cluster follows a member of another one, although some of its own are left.
+    /// A node that looks for its cluster follows a member of another cluster, although members of
+    /// its own remain.
     ForeignFollowed,
-    /// A node that handed over in another view than the last one counts as one that left without a loss.
+    /// A node that handed over in a view other than the last one counts as having left without a
+    /// loss.
     PartedBefore,
     /// A newcomer is admitted although a member cannot reach it.
     UnmetAdmitted,
-    /// The last node that has the data leaves although others are expected back.
+    /// The last node with the data leaves although other nodes are expected back.
     LastLeavesAtOnce,
-    /// The last members leave at the same moment, each with the others as its keepers.
+    /// The last members leave at the same moment, each relying on the others as its keepers.
     AllLeaveAtOnce,
 
-    /// A cluster goes on from the first folders that are there.
+    /// A cold start restores from the first stores that are present.
     FirstFoldersGoOn,
-    /// Nobody waits for a member of the latest view if the others have copies of all its servers.
+    /// A cold start does not wait for a member of the latest view if the others have copies of all
+    /// its actors.
     LatestUnawaited,
-    /// A loss of folders is counted from the latest view, not from the last one that was on all disks.
+    /// Lost stores are counted from the latest view, not from the last view that was on all disks.
     LossFromLatest,
-    /// The records of a folder count although it was not purged at the horizon.
+    /// A store's records are restored although it was not purged at the latest GC epoch.
     StaleFolderCounts,
-    /// An old copy of a folder counts as the folder itself.
+    /// An old copy of a store counts as the store itself.
     OldCopyUnseen,
-    /// A folder whose disk has refused its last cut vouches that its view is the latest one.
+    /// A store whose disk refused its last checkpoint still vouches that its view is the latest.
     FullDiskWitness,
-    /// A node that joins a living cluster keeps the old records in its folder.
+    /// A node that joins a running cluster keeps the old records in its store.
     JoinerKeeps,
     /// A disk removes a record as soon as its node has dropped it.
     RemovedAtOnce,
     /// A view counts as being on all disks when it is on one.
     BaseWithoutRound,
-    /// The record of a deleted server is dropped while a disk may have an older copy.
+    /// A tombstone is dropped while a disk may have an older copy.
     BlankBeforeDisks,
-    /// A sure answer waits only for the disk of the client's node.
+    /// A durable reply waits only for the disk of the client's node.
     SureOnOne,
-    /// A cluster that has gone on from its folders answers before the disks know of that.
+    /// After a cold start, a cluster serves before the disks have recorded the new view.
     AnswersFirst,
-    /// Survivors that are no majority go on without the folders of the others.
+    /// Survivors without a majority continue without the stores of the others.
     SurvivorsGoOn,
     /// All keys are served during an outage.
     OutageIgnored,
     /// Any copy of a key counts as its latest version during an outage.
     AnyCopyProves,
-    /// An outage knows only the ranking of the last complete barrier, and not those of the views since.
+    /// An outage records only the ranking at the last complete barrier, not the rankings of later
+    /// views.
     FirstRankingOnly,
     /// Tombstones are dropped during an outage.
     HorizonMovesInOutage,
@@ -212,25 +230,25 @@ defects! {
     JoinerEmpties,
     /// A cold start after a loss leaves out the stores that could revive deleted actors.
     OutdatedLeftOut,
-    /// In a stop of all, a node begins its next wave without waiting for the others.
+    /// In a full shutdown, a node begins its next drain phase without waiting for the others.
     WavesAlone,
-    /// Votes do not wait until the promises to the evicted ran out.
+    /// Votes do not wait until the lease promises to the evicted members have expired.
     NoWait,
-    /// The members of a view get no fresh promise when it is installed.
+    /// The members of a view get no fresh lease promise when it is installed.
     NoGrace,
-    /// A node that voted goes on ponging, and counts itself.
+    /// A node that has voted keeps ponging, and counts itself for its lease.
     NoWedge,
-    /// A node that voted pongs nobody, but counts itself.
+    /// A node that has voted sends no pongs, but counts itself for its lease.
     WedgeButSelf,
-    /// Votes wait for half of the promise.
+    /// Votes wait for only half of the lease promise.
     ShortWait,
-    /// A pong counts from when it arrives.
+    /// A pong counts from its arrival, not from when its ping was sent.
     PongFromArrival,
-    /// A node keeps to the settings that it was started with, not to those of its view.
+    /// A node uses the config that it was started with, not the cluster config of its view.
     OwnTerms,
     /// A promise ends with its view, even if the next view has a shorter one.
     PromiseForgotten,
-    /// A pong that waited leaves whether or not this node may still give the promise.
+    /// A delayed pong is sent even if this node may no longer give the promise.
     OwedWithoutPromise,
 }
 
@@ -262,7 +280,7 @@ impl fmt::Display for UnknownDefect {
 
 impl std::error::Error for UnknownDefect {}
 
-/// The defect planted in a machine, if any. Only tests plant one.
+/// The defect planted in a state machine, if any. Only tests plant one.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Planted {
@@ -280,7 +298,7 @@ impl Planted {
 
 #[cfg(debug_assertions)]
 impl Planted {
-    /// Whether the machine has that defect.
+    /// Whether `defect` is planted.
     pub fn has(self, defect: Defect) -> bool {
         self.defect == Some(defect)
     }
@@ -293,7 +311,7 @@ impl Planted {
 
 #[cfg(not(debug_assertions))]
 impl Planted {
-    /// Never.
+    /// Always false: this build has no defects.
     pub const fn has(self, _: Defect) -> bool {
         false
     }

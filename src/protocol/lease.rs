@@ -1,16 +1,19 @@
-//! Decides when this node may answer clients, and when it may vote a member out: pongs received, and promises given.
+//! The quorum lease, which fences off evicted nodes and prevents split brain. It decides when this
+//! node may answer clients (pongs received), and when it may vote a member out (promises given).
 //!
 //! ```text
 //! pinger   ping sent ├───────── L ─────────┤ the pong counts
 //! ponger      pong sent ├──────────── G > L ────────────┤ no vote that evicts the pinger
 //! ```
 //!
-//! A node serves while pongs from a strict majority of its view count. A decision needs the votes of a quorum, and no
-//! voter's pong still counts for a member that the decided view evicts: so *a serving node is in every decided view* (L1).
-//! Only the rates of the clocks matter, not the times that they show: each node measures its own time spans.
+//! A node serves while pongs from a strict majority of its view count. A decision needs the votes
+//! of a quorum, and no voter's pong still counts for a member that the decided view evicts. So *a
+//! serving node is in every decided view* (L1). Only clock rates matter, not clock synchronization:
+//! each node measures its own time spans.
 //!
-//! A pong may leave late: the promise begins when it leaves, and it still counts from when the ping was sent. So a node answers with
-//! its own next heartbeat, which halves the number of messages, unless the pinger needs the pong earlier.
+//! A pong may be sent late: the promise begins when the pong is sent, and the pong still counts
+//! from when the ping was sent. So a node piggybacks the pong on its next heartbeat, which halves
+//! the number of messages, unless the pinger needs the pong earlier.
 //!
 //! Rule: **Lease** (lease).
 //!
@@ -26,9 +29,9 @@ use super::view::View;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
     me: NodeId,
-    /// L, as the view says.
+    /// L, from the view's cluster config.
     lease: Millis,
-    /// G, as the view says.
+    /// G, from the view's cluster config.
     promise: Millis,
     voted: bool,
     /// The other members of the view.
@@ -44,7 +47,7 @@ struct Peer {
     granted_until: Millis,
     /// Until when this node sends the member no pongs.
     withheld_until: Millis,
-    /// The last ping whose pong can wait, by the clock of the member.
+    /// The send time, by the member's clock, of its last ping whose pong may be delayed.
     owed: Option<Millis>,
 }
 
@@ -61,16 +64,17 @@ impl Lease {
         }
     }
 
-    /// Breaks a rule on purpose; only builds with debug assertions have something to plant.
+    /// Plants a defect. Only builds with debug assertions have defects.
     #[doc(hidden)]
     pub fn plant(&mut self, planted: impl Into<Planted>) {
         self.planted = planted.into();
     }
 
-    /// Starts a new view: pongs of the old one no longer count, and every member gets a new promise. Without this promise,
-    /// a member that has not installed the view yet, and still serves under pongs of the old one, could be voted out at
-    /// once. Such a member may even have a longer lease than the new view gives. So the promise lasts as long as the longer one
-    /// of the two views, and an earlier promise is never shortened.
+    /// Starts a new view: pongs of the old view no longer count, and every member gets a new
+    /// promise. Without this promise, a member that has not installed the view yet, and still
+    /// serves under pongs of the old one, could be voted out at once. Such a member may even have a
+    /// longer lease than the new view gives. So the promise has the longer duration of the two
+    /// views, and an earlier promise is never shortened.
     pub fn install(&mut self, now: Millis, view: &View) {
         self.voted = false;
         let (promise, before) = (view.terms.promise, std::mem::take(&mut self.peers));
@@ -96,8 +100,8 @@ impl Lease {
         (self.lease, self.promise) = (view.terms.lease, promise);
     }
 
-    /// Records that this node has voted on the next view: it pongs nobody and does not count itself, until the next
-    /// install.
+    /// Records that this node has voted on the next view. Until the next install, it sends no pongs
+    /// and does not count itself.
     pub fn vote(&mut self) {
         self.voted = !self.planted.has(Defect::NoWedge);
     }
@@ -113,21 +117,23 @@ impl Lease {
         }
     }
 
-    /// Keeps a ping of the installed epoch, whose pong leaves with this node's next heartbeat.
+    /// Records a ping of the installed epoch whose pong is piggybacked on this node's next
+    /// heartbeat.
     pub fn owe(&mut self, from: &NodeId, sent: Millis) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.owed = Some(sent);
         }
     }
 
-    /// The pong that leaves with a heartbeat to that member: the clock of its ping. This also records the promise that the pong gives.
+    /// Takes the pong to piggyback on a heartbeat to `to`, and returns the send time of its ping.
+    /// This also records the promise that the pong gives.
     pub fn pay(&mut self, now: Millis, to: &NodeId) -> Option<Millis> {
         let owed = self.peers.get_mut(to)?.owed.take()?;
         let may_pong = self.ponged(now, to) || self.planted.has(Defect::OwedWithoutPromise);
         may_pong.then_some(owed)
     }
 
-    /// Whether the last pong of that member counts for so long that the next one can wait.
+    /// Whether the last pong from `of` counts for long enough that its next pong may be delayed.
     pub fn can_wait(&self, now: Millis, of: &NodeId) -> bool {
         self.held_until(of) > now + Millis(self.lease.0 / 2)
     }
@@ -146,8 +152,8 @@ impl Lease {
         }
     }
 
-    /// Stops the pongs to `out` until `until`, since a proposer wants to evict these members: the promises to them must run
-    /// out.
+    /// Withholds pongs from `out` until `until`. A proposer wants to evict these members, so the
+    /// promises to them must expire.
     pub fn withhold(&mut self, out: &[NodeId], until: Millis) {
         for id in out {
             if let Some(peer) = self.peers.get_mut(id) {
@@ -168,8 +174,9 @@ impl Lease {
                 .all(|id| *id == self.me || known_dead.contains(id) || over(id))
     }
 
-    /// Until when this node may answer clients: as long as pongs from a strict majority of the view count. The node counts
-    /// itself, unless it has voted. If the result is not after `now`, it may not answer.
+    /// Until when this node may answer clients: as long as pongs from a strict majority of the view
+    /// count. The node counts itself, unless it has voted. A result at or before `now` means that
+    /// it has no lease.
     pub fn leased_until(&self, now: Millis) -> Millis {
         let members = self.peers.len() + 1;
         let without_me = self.voted && !self.planted.has(Defect::WedgeButSelf);

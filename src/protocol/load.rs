@@ -1,4 +1,5 @@
-//! The load that a member reports in each ping. No rule of the membership reads it, and a release up to 0.2.8 sends none.
+//! The load that a member reports in each ping, for admission control and rebalancing. No
+//! membership rule reads it. Releases up to 0.2.8 send none.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,9 +9,9 @@ use super::types::Kind;
 /// The load of one member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct NodeLoad {
-    /// Its memory.
+    /// Its memory usage.
     pub memory: Usage,
-    /// Its actors.
+    /// The activity of its actors.
     pub actors: Activity,
 }
 
@@ -19,15 +20,16 @@ pub struct NodeLoad {
 pub struct Activity {
     /// How many busy actors of each type it owns.
     pub busy: Vec<(Kind, u64)>,
-    /// Whether it serves with all copies in place, and has not been told to leave.
+    /// Whether it serves with all copies in place, and is not asked to leave.
     pub is_available: bool,
-    /// Whether it rebalances by itself, and has seen the same members for long enough.
+    /// Whether it rebalances automatically, and has seen the same members for long enough.
     pub is_stable: bool,
-    /// A hash of the releases of its program and of this crate. They differ between the members during an upgrade.
+    /// A hash of the releases of the application and of this crate. It differs between members
+    /// during a rolling upgrade.
     pub release: u64,
     /// How many actors it has moved.
     pub moves: u64,
-    /// The number of the operator's request to rebalance for which it waits; 0 if there is none.
+    /// The number of the operator's rebalance request that it waits for; 0 if there is none.
     pub asks: u64,
     /// The latest such request for which it has nothing to move.
     pub answers: u64,

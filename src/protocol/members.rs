@@ -1,4 +1,5 @@
-//! The membership machine of one node: finds failures, proposes views, votes, holds the lease, admits joiners.
+//! The membership state machine of one node: failure detection, consensus on views, the lease,
+//! discovery, bootstrap, join and leave.
 //!
 //! ```text
 //!   Input: Tick, LinkUp, LinkDown, Message, Connect, Leave, Synced, …
@@ -10,9 +11,10 @@
 //!   Effect: Send, Remember, Install, Lease, Dial, Hangup, Rejoin, Answer, …
 //! ```
 //!
-//! Each rule has a file, and keeps its state in private fields there. No rule sees [`Members`]: its parameters say what else it may
-//! read or change, and it returns what it decides. `machine` owns the rules, calls them in order, and carries out their decisions. Only
-//! `machine` changes the `facts`, which all rules read.
+//! Each rule has its own file, and keeps its state in private fields there. No rule sees
+//! [`Members`]: its parameters show what else it may read or change, and it returns its decisions.
+//! `machine` owns the rules, calls them in order, and carries out their decisions. Only `machine`
+//! changes the `facts`, which all rules read.
 //!
 //! | question | file |
 //! | --- | --- |
@@ -21,21 +23,22 @@
 //! | Which members are suspected, and which are known dead? | `health`, `dead` |
 //! | Which view comes next, and when does a node propose it? | `wish`, `turn` |
 //! | When does a node vote? | `vote` |
-//! | How does a node hear of a view, or of its eviction? | `news` |
-//! | Which settings are in force? | `terms` |
+//! | How does a node learn of a view, or of its eviction? | `news` |
+//! | Which cluster config is in force? | `terms` |
 //! | What may be lost with members that vanish? | `loss`, `copies` |
 //! | When does an outage begin and end? | `outages` |
-//! | When does a cluster go on from the folders of its members? | `restore` |
-//! | Which nodes does a node know, dial and write down? | `contacts`, `files` |
-//! | What do nodes without a common view tell each other? | `greetings` |
+//! | When does a cluster restore from its members' stores? | `restore` |
+//! | Which nodes does a node discover, dial and persist? | `contacts`, `files` |
+//! | What do nodes without a common view exchange? | `greetings` |
 //! | Which nodes belong to another cluster? | `foreign` |
-//! | When may a node found a cluster, or go on without a majority? | `everybody` |
-//! | Whom does a node follow, and whom does a member admit? | `entry`, `admission` |
+//! | When may a node bootstrap a cluster, or continue without a majority? | `everybody` |
+//! | Whom does a node ask to join, and whom does a member admit? | `entry`, `admission` |
 //! | What do an operator's commands do? | `connect`, `forget`, `leave` |
-//! | Which messages are refused? | `sound` |
+//! | Which messages are invalid? | `sound` |
 //!
-//! Every collection is bounded; the comment at each limit says what happens there. Bytes from peers never cause a panic:
-//! messages are checked, and those that no correct node sends are refused.
+//! Every collection is bounded, and the comment on each limit says what happens when it is reached.
+//! Input from peers never causes a panic: messages are validated, and those that no correct node
+//! sends are refused.
 
 pub use super::types::{OnPossibleLoss, Terms};
 pub use interface::{Effect, Failure, Input, Memory, Neighbour, Status, Wait};

@@ -1,4 +1,5 @@
-//! Where nodes run: which of them are lost together, with their machine or their zone.
+//! Failure domains: the machine and the availability zone of each node, which determine the nodes
+//! that can be lost together.
 //!
 //! Rule: **Sites** (placement).
 
@@ -11,25 +12,25 @@ use serde::{Deserialize, Serialize};
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Site {
-    /// The zone that an operator has named; the same for all nodes for which nobody has.
+    /// The zone that an operator has configured. All nodes without one share a default zone.
     pub zone: u64,
-    /// The machine in that zone. Who names two zones on one machine means two machines.
+    /// The machine within the zone. One machine name in two zones counts as two machines.
     pub machine: u64,
 }
 
-/// How far two nodes are apart. The greater, the less is lost with both of them.
+/// How far apart two nodes are. The greater the distance, the less likely they fail together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Distance {
     /// The two share a machine.
     SameMachine,
     /// The two share a zone.
     SameZone,
-    /// The two share nothing that we know of.
+    /// The two share no known failure domain.
     Apart,
 }
 
 impl Site {
-    /// The place of a node, from the names of its machine and its zone.
+    /// The site of a node, from the names of its machine and its zone.
     pub fn of(machine: &str, zone: &str) -> Self {
         let hash = |name: &str| xxhash_rust::xxh3::xxh3_64(name.as_bytes());
         Self {
@@ -38,7 +39,7 @@ impl Site {
         }
     }
 
-    /// How far the two are apart.
+    /// How far apart the two sites are.
     pub fn distance(self, other: Self) -> Distance {
         if self == other {
             Distance::SameMachine
@@ -50,10 +51,12 @@ impl Site {
     }
 }
 
-/// Whether each server has a copy left, if those at `gone` are lost of the nodes at `all`, each of which had its copies.
+/// Whether every actor still has a copy if, of the nodes at `all`, those at `gone` are lost. Each
+/// node is assumed to have had its copies.
 ///
-/// A server has `backups + 1` copies at least, on as many machines and zones as possible: see `placement.rs`. So it stands the loss of
-/// whole machines, or whole zones, as long as these are no more than `backups`, and not all.
+/// An actor has at least `backups + 1` copies, spread over as many machines and zones as possible:
+/// see `placement.rs`. So it survives the loss of up to `backups` whole machines or whole zones, as
+/// long as one remains.
 pub fn stands(backups: usize, gone: &[Site], all: &[Site]) -> bool {
     let stands = |part: fn(&Site) -> Site| {
         let count = |sites: &[Site]| sites.iter().map(part).collect::<BTreeSet<_>>().len();

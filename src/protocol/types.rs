@@ -1,4 +1,5 @@
-//! The vocabulary of the protocol: identities, keys and time, each a type of its own.
+//! The basic types of the protocol: node identities, the cluster config, epochs, time, actor keys
+//! and their hashing, and request ids.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -17,10 +18,10 @@ use super::site::Site;
 /// The longest name or address of a node, in bytes, that is accepted from a peer. Real ones are shorter.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// The most bytes of the names of one node's server types. Every view has these names.
+/// The most bytes of all actor type names of one node. Every view carries these names.
 const HOSTS_BYTES_MAX: usize = 4_096;
 
-/// The name of a node, `NAME@HOST`: it stays the same over restarts.
+/// The name of a node, `NAME@HOST`. It stays the same across restarts.
 #[derive(Clone, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(
     clippy::derived_hash_with_manual_eq,
@@ -30,19 +31,21 @@ const HOSTS_BYTES_MAX: usize = 4_096;
 pub struct NodeName(Arc<str>);
 
 impl PartialEq for NodeName {
-    /// Compares the pointers first, since mostly both names are clones of one.
+    /// Compares the pointers first, since the two names are usually clones of each other.
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
     }
 }
 
 impl NodeName {
-    /// Wraps a name without a check. Names from outside must be checked first (see [`crate::config`]).
+    /// Wraps a name without validation. Names from outside must be validated first (see
+    /// [`crate::config`]).
     pub fn new(name: impl Into<Arc<str>>) -> Self {
         Self(name.into())
     }
 
-    /// The nodes that a user can mean: the one with this whole name, or else all with that short one.
+    /// The nodes that a user may mean: the one with this full name, or else all with the name
+    /// `short`.
     pub(crate) fn meant<'a>(
         &self,
         short: &str,
@@ -55,12 +58,12 @@ impl NodeName {
         }
     }
 
-    /// The whole name, `NAME@HOST`.
+    /// The full name, `NAME@HOST`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether an operator means this node by that whole name. Host names compare without case.
+    /// Whether `whole` is this node's full name. Host names are case-insensitive.
     pub(crate) fn is_called(&self, whole: &str) -> bool {
         match (self.0.split_once('@'), whole.split_once('@')) {
             (Some((ours, host)), Some((name, other))) => {
@@ -70,7 +73,7 @@ impl NodeName {
         }
     }
 
-    /// The part before the `@`, by which an operator calls the node.
+    /// The short name: the text before the `@`, by which an operator refers to the node.
     pub fn short(&self) -> &str {
         self.0.split('@').next().unwrap_or(&self.0)
     }
@@ -79,7 +82,7 @@ impl NodeName {
 impl TryFrom<Arc<str>> for NodeName {
     type Error = &'static str;
 
-    /// Accepts a name from a peer if it is not too long, and if a log can show all its characters.
+    /// Accepts a name from a peer if it is not too long, and all its characters are safe to log.
     fn try_from(name: Arc<str>) -> Result<Self, &'static str> {
         if name.len() > TEXT_BYTES_MAX {
             return Err("no node's name is that long");
@@ -103,18 +106,20 @@ impl fmt::Debug for NodeName {
     }
 }
 
-/// One life of a node: its name, and an incarnation that strictly increases from life to life.
+/// One incarnation of a node: its name, and a number that strictly increases with each restart or
+/// eviction.
 ///
-/// An evicted identity is never admitted again; the process wipes itself and takes a new incarnation.
+/// An evicted incarnation is never admitted again. The process drops its state and takes a new
+/// incarnation.
 #[derive(Clone, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(
     clippy::derived_hash_with_manual_eq,
     reason = "it compares what is hashed, in another order"
 )]
 pub struct NodeId {
-    /// The name, the same in every life.
+    /// The name, which is the same in every incarnation.
     pub name: NodeName,
-    /// Which life of that name this is.
+    /// The incarnation number.
     pub incarnation: u64,
 }
 
@@ -126,7 +131,8 @@ impl PartialEq for NodeId {
 }
 
 impl NodeId {
-    /// The incarnation of a new life: the time of the clock, but always greater than the incarnation of the life before.
+    /// The number of a new incarnation: the clock's time, but always greater than the previous
+    /// incarnation.
     #[doc(hidden)]
     pub fn next_incarnation(clock: u64, before: Option<u64>, planted: Planted) -> u64 {
         match before {
@@ -136,7 +142,7 @@ impl NodeId {
         }
     }
 
-    /// The identity of one life of `name`.
+    /// The identity of one incarnation of `name`.
     pub fn new(name: impl Into<Arc<str>>, incarnation: u64) -> Self {
         Self {
             name: NodeName::new(name),
@@ -157,27 +163,30 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// What the survivors do when more nodes vanished at once than the backups survive.
+/// What the survivors do when more nodes vanish at once than the backups cover.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub enum OnPossibleLoss {
-    /// Report the loss, and go on with what is left. With disks, the actors that may be only on the missing ones wait for them.
+    /// Report the loss, and continue with the remaining data. With disks, actors that may exist
+    /// only on the missing disks stay unavailable until those return.
     #[default]
     Continue,
-    /// Report the loss, and answer nobody until an operator has accepted it.
+    /// Report the loss, and serve no requests until an operator has accepted it.
     Refuse,
 }
 
-/// The settings that all members of a cluster share. A lease is only as good as the promises of the others, and a keeper that
-/// counts fewer backups drops copies that an owner relies on. So the view says which settings are in force.
+/// The cluster config: the settings that all members must share. A lease is only as good as the
+/// promises of the others, and a keeper that assumes fewer backups drops copies that an owner
+/// relies on. So the view carries the config in force.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Terms {
     /// How long a pong counts for the pinger, from when its ping was sent.
     pub lease: Millis,
-    /// How long the ponger promises not to vote the pinger out; longer than `lease`, for clocks that drift.
+    /// How long the ponger promises not to vote the pinger out. Longer than `lease`, to allow for
+    /// clock drift.
     pub promise: Millis,
-    /// How many backups each server has.
+    /// How many backups each actor has.
     pub backups: u64,
     /// What nodes do after a possible loss.
     pub on_possible_loss: OnPossibleLoss,
@@ -194,7 +203,8 @@ impl Default for Terms {
     }
 }
 
-/// A member as the others reach it: its identity, and the address that it listens on (`HOST:PORT`).
+/// A member as the others see it: its identity, the address that it listens on (`HOST:PORT`), and
+/// its capabilities.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// Its identity.
@@ -202,33 +212,35 @@ pub struct Member {
     /// Where it listens; a newer incarnation that answers there proves this one dead.
     #[serde(deserialize_with = "short")]
     pub addr: Arc<str>,
-    /// The server types that it hosts.
+    /// The actor types that it hosts.
     pub hosts: Hosts,
-    /// The settings that it was started with. The cluster has them when all members do: see `members/terms.rs`.
+    /// The cluster config that it was started with. The cluster adopts it when all members have it:
+    /// see `members/terms.rs`.
     pub terms: Terms,
-    /// Where it runs. Nodes of release 0.2.0 do not say it.
+    /// Where it runs. Release 0.2.0 does not report this.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub site: Option<Site>,
-    /// The folder into which it writes what it holds, if it has one.
+    /// The store to which it persists its records, if it has one.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub folder: Option<FolderId>,
-    /// The server types that it hosts, and that no member may write to its disk.
+    /// The actor types that it hosts, and that no member may write to disk.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub off_disk: Vec<Kind>,
-    /// Whether it has a store, and knows the rules for [outages](super::outage). Releases up to 0.2.7 do not.
+    /// Whether it has a store, and supports [outages](super::outage). Releases up to 0.2.7 do not.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub knows_outages: bool,
-    /// Whether it reports its [load](super::load), and knows the rules for moves and for full members. Releases up to 0.2.8 do not.
+    /// Whether it reports its [load](super::load), and supports moves and the rules for full
+    /// members. Releases up to 0.2.8 do not.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub reports_load: bool,
-    /// What later releases say of it.
+    /// Fields that later releases add.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
 }
 
 impl Member {
-    /// A node at that address. Nobody has said which server types it hosts, so it counts as a host of all; and its settings
-    /// are the defaults.
+    /// A node at `addr` with the default cluster config. Its actor types are unknown, so it counts
+    /// as a host of all.
     pub fn new(id: NodeId, addr: impl Into<Arc<str>>) -> Self {
         Self {
             id,
@@ -245,31 +257,31 @@ impl Member {
     }
 }
 
-/// The names of the server types that a node hosts.
+/// The names of the actor types that a node hosts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Option<Arc<[SmolStr]>>")]
 pub struct Hosts(Option<Arc<[SmolStr]>>);
 
 impl Hosts {
-    /// All server types, whatever their names.
+    /// All actor types, whatever their names.
     pub const ALL: Self = Self(None);
 
-    /// The server types with these names.
+    /// The actor types with these names.
     ///
     /// # Errors
-    /// There are too many, or one is too long.
+    /// The names are too long in total.
     pub fn of(names: &[&str]) -> Result<Self, &'static str> {
         let names = names.iter().map(SmolStr::new).collect();
         Self::try_from(Some(names))
     }
 
-    /// Whether a server type is among them.
+    /// Whether the actor type `kind` is among them.
     pub fn has(&self, kind: Kind) -> bool {
         let has = |names: &Arc<[SmolStr]>| names.iter().any(|name| Kind::of(name) == kind);
         self.0.as_ref().is_none_or(has)
     }
 
-    /// The names. There are none if it is [all](Self::ALL).
+    /// The names. Empty for [`ALL`](Self::ALL).
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0
             .iter()
@@ -293,7 +305,7 @@ impl TryFrom<Option<Arc<[SmolStr]>>> for Hosts {
     }
 }
 
-/// Reads an address from a peer, and refuses one that is too long.
+/// Deserializes an address from a peer, and refuses one that is too long.
 fn short<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
     let text = Arc::<str>::deserialize(from)?;
     if text.len() > TEXT_BYTES_MAX {
@@ -302,8 +314,8 @@ fn short<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error
     Ok(text)
 }
 
-/// Names one line of views. The node that founds a cluster draws the name at random, and nodes that go on after a loss keep
-/// it.
+/// Identifies a cluster, that is, one sequence of views. The node that bootstraps the cluster picks
+/// the id at random, and nodes that continue after a loss keep it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -315,18 +327,18 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// Names the folder of a node. It is drawn at random, and stays when the node gets another name.
+/// Identifies a node's store. It is picked at random, and stays the same if the node is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct FolderId(pub u64);
 
-/// Numbers the views of one cluster; each is decided once.
+/// The sequence number of a view within its cluster. Only one view is decided for each epoch.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Epoch(pub u64);
 
-/// How many epochs the first view after a loss skips at least. Nodes that died cannot have decided a million views that no
-/// living node has heard of.
+/// The fewest epochs that the first view after a loss skips. The dead nodes cannot have decided a
+/// million views that no live node has learnt of.
 const LOSS_STEP: u64 = 1 << 20;
 
 impl Epoch {
@@ -336,24 +348,27 @@ impl Epoch {
         Self(self.0 + 1)
     }
 
-    /// The epoch of the first view after a loss. `self` is the latest epoch that any living node has heard of. Two nodes
-    /// that go on with different `dice` almost certainly get different epochs.
+    /// The epoch of the first view after a loss. `self` is the latest epoch that any live node
+    /// knows of. Two nodes that continue with different values of `dice` almost certainly get
+    /// different epochs.
     #[must_use]
     pub fn after_loss(self, dice: u64) -> Self {
         Self(self.0 + LOSS_STEP + dice % LOSS_STEP)
     }
 
-    /// The epoch of a view that goes on from disks, in which the node `by` has begun its life.
+    /// The epoch of a view that the incarnation `by` restores from disk in a cold start.
     ///
-    /// Later epochs may have been used than these folders know: they may be copies, or the power went again before all disks had
-    /// written the last start. So the epoch is also no less than the wall clock, which the incarnation tells, in tenths of a
-    /// millisecond. That clock is ahead of a jump again within four minutes, and below the limit of epochs for four hundred years.
+    /// Later epochs may have been used than the stores record: the stores may be old copies, or
+    /// power failed again before all disks had recorded the last start. So the epoch is also at
+    /// least the wall clock time, taken from the incarnation, in tenths of a millisecond. That
+    /// clock overtakes the jump of [`after_loss`](Self::after_loss) within four minutes, and stays
+    /// below the epoch limit for four hundred years.
     #[must_use]
     pub fn after_stop(self, dice: u64, by: &NodeId) -> Self {
         self.after_loss(dice).max(Self(by.incarnation / 100))
     }
 
-    /// Whether a loss lies between the view of the epoch `before` and that of this one.
+    /// Whether a loss lies between the view of the epoch `before` and the view of this epoch.
     pub fn is_after_loss(self, before: Self) -> bool {
         self.0 >= before.0.saturating_add(LOSS_STEP)
     }
@@ -397,8 +412,8 @@ impl std::ops::Sub for Millis {
     }
 }
 
-/// Which server type a key belongs to: a stable hash of the type's name.
-// Encoded as 4 bytes, since a hash has 5 as a number of variable length.
+/// The actor type of a key: a stable hash of the type's name.
+// Encoded as 4 bytes, since a hash takes 5 as a varint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(from = "[u8; 4]", into = "[u8; 4]")]
 pub struct Kind(pub u32);
@@ -416,20 +431,20 @@ impl From<Kind> for [u8; 4] {
 }
 
 impl Kind {
-    /// The kind of the server type called `name`, the same on every node.
+    /// The kind of the actor type called `name`, the same on every node.
     pub fn of(name: &str) -> Self {
-        // The low half of the hash is enough: there are few server types.
+        // The low half of the hash is enough: there are few actor types.
         Self(xxhash_rust::xxh3::xxh3_64(name.as_bytes()) as u32)
     }
 }
 
-/// The longest name of a server, in bytes.
+/// The longest name of an actor, in bytes.
 pub const KEY_BYTES_MAX: usize = 255;
 
-/// Names one server in the cluster: its server type and its own name.
+/// Identifies one actor in the cluster: its actor type and its own name.
 ///
-/// A key stores its hash, since each request looks it up several times. It stores short names inline, since keys are cloned
-/// a lot.
+/// A key caches its hash, since each request looks it up several times. It stores short names
+/// inline, since keys are cloned often.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "(Kind, SmolStr)", into = "(Kind, SmolStr)")]
 pub struct Key {
@@ -437,7 +452,8 @@ pub struct Key {
     name: Unhashed,
 }
 
-/// A [`Key`] without its hash, for tables that store the hash elsewhere: they have millions of keys at rest.
+/// A [`Key`] without its hash, for tables that store the hash elsewhere. They hold millions of
+/// passivated keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Unhashed {
     name: SmolStr,
@@ -451,12 +467,12 @@ impl Unhashed {
         Key { hash, name }
     }
 
-    /// The server type.
+    /// The actor type.
     pub(crate) fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The server's own name.
+    /// The actor's own name.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -467,8 +483,8 @@ impl Unhashed {
     }
 }
 
-/// Whether a name has only printable ASCII, as most names do. It checks all bytes, several at a time, which is faster than
-/// to check them one by one and stop at the first other one.
+/// Whether a name has only printable ASCII, as most names do. Checking all bytes vectorizes, which
+/// is faster than stopping at the first other byte.
 fn is_plain(name: &[u8]) -> bool {
     let is_plain = |byte: u8| matches!(byte, b' '..=b'~');
     name.iter()
@@ -476,7 +492,7 @@ fn is_plain(name: &[u8]) -> bool {
 }
 
 impl Key {
-    /// The key of the server `name` of the server type `kind`.
+    /// The key of the actor `name` of the actor type `kind`.
     pub fn new(kind: Kind, name: impl Into<SmolStr>) -> Self {
         let name = name.into();
         let hash = KeyRef::new(kind, &name).hash;
@@ -484,10 +500,10 @@ impl Key {
         Self { hash, name }
     }
 
-    /// Whether `name` can name a server: 1 to [`KEY_BYTES_MAX`] bytes, without control characters.
+    /// Validates an actor's name: 1 to [`KEY_BYTES_MAX`] bytes, without control characters.
     ///
     /// # Errors
-    /// What is wrong with it, and what to do.
+    /// What is wrong with the name, and how to fix it.
     pub fn check(name: &str) -> Result<(), &'static str> {
         if name.is_empty() {
             return Err("it is empty; give one of 1 to 255 bytes");
@@ -510,8 +526,8 @@ impl Key {
         }
     }
 
-    /// The bits that the hash of a key uses. A table can store notes on the key in the other two. These are in the middle,
-    /// since tables use the highest and the lowest bits.
+    /// The bits that a key's hash uses. A table can store flags in the other two. Those are in the
+    /// middle, since tables use the highest and the lowest bits.
     pub const HASH_BITS: u64 = !(0b11 << 48);
 
     /// A hash of the whole key, the same on every node. It uses [62 bits](Self::HASH_BITS).
@@ -519,12 +535,12 @@ impl Key {
         self.hash
     }
 
-    /// The server type.
+    /// The actor type.
     pub fn kind(&self) -> Kind {
         self.name.kind
     }
 
-    /// The server's own name.
+    /// The actor's own name.
     pub fn name(&self) -> &str {
         &self.name.name
     }
@@ -542,7 +558,7 @@ impl PartialOrd for Key {
 }
 
 impl Ord for Key {
-    /// Compares the names first, then the server types.
+    /// Compares the names first, then the actor types.
     fn cmp(&self, other: &Self) -> Ordering {
         self.name.cmp(&other.name)
     }
@@ -558,12 +574,13 @@ pub struct KeyRef<'a> {
 }
 
 impl<'a> KeyRef<'a> {
-    /// The key of the server `name` of the server type `kind`; the name is not [checked](Key::check).
+    /// The key of the actor `name` of the actor type `kind`. The name is not
+    /// [validated](Key::check).
     pub fn new(kind: Kind, name: &'a str) -> Self {
         Self::of(kind, name.as_bytes())
     }
 
-    /// Like [`KeyRef::new`], for bytes from a peer. `None` if they cannot name a server.
+    /// Like [`KeyRef::new`], for bytes from a peer. `None` if they are not a valid actor name.
     pub(crate) fn read(kind: Kind, name: &'a [u8]) -> Option<Self> {
         let is_name = |name: &[u8]| str::from_utf8(name).is_ok_and(|name| Key::check(name).is_ok());
         let is_short = (1..=KEY_BYTES_MAX).contains(&name.len());
@@ -571,7 +588,8 @@ impl<'a> KeyRef<'a> {
     }
 
     fn of(kind: Kind, name: &'a [u8]) -> Self {
-        // Unlike for faster hashes, there is no known way to find many names with the same hash.
+        // SipHash resists hash flooding: unlike for faster hashes, there is no known way to find
+        // many names with the same hash.
         let hash = SipHasher13::new_with_keys(kind.0.into(), 0).hash(name);
         Self {
             hash: hash & Key::HASH_BITS,
@@ -590,12 +608,12 @@ impl<'a> KeyRef<'a> {
         self.hash == key.hash && key.name.is(*self)
     }
 
-    /// The server type.
+    /// The actor type.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The server's own name.
+    /// The actor's own name.
     pub fn name(&self) -> &'a str {
         str::from_utf8(self.name).expect("a name is a string")
     }
@@ -610,13 +628,14 @@ impl<'a> KeyRef<'a> {
 /// The secret that [`spread`] mixes in; 0 changes nothing.
 static SECRET: AtomicU64 = AtomicU64::new(0);
 
-/// Sets the secret of [`spread`]. Only the first call counts; it must come before any table of keys is created. Without a
-/// secret, clients could choose many names whose hashes begin alike, and these would collide in a table.
+/// Sets the secret of [`spread`]. Only the first call counts, and it must precede the creation of
+/// any key table. Without a secret, clients could choose many names whose hashes share a prefix,
+/// and so collide in a table (hash flooding).
 pub(crate) fn set_table_secret(secret: u64) {
     let _ = SECRET.compare_exchange(0, secret | 1, Relaxed, Relaxed);
 }
 
-/// The hash by which the tables of this process place a key, made from the hash of the key.
+/// The hash by which this process's tables place a key, derived from the key's own hash.
 pub(crate) fn spread(hash: u64) -> u64 {
     mix(
         hash,
@@ -632,7 +651,8 @@ thread_local! {
     static IS_FIXED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// While this lives, [`spread`] has no secret on this thread. So a simulation runs alike, whatever nodes start on other threads.
+/// While this guard exists, [`spread`] uses no secret on this thread. That keeps a simulation
+/// deterministic, whichever nodes start on other threads.
 pub(crate) struct FixedTables {
     before: bool,
 }
@@ -684,7 +704,7 @@ impl std::hash::Hasher for KeyHasher {
 impl TryFrom<(Kind, SmolStr)> for Key {
     type Error = &'static str;
 
-    /// Accepts a key from a peer by the same rules as one from a client.
+    /// Validates a key from a peer by the same rules as one from a client.
     fn try_from((kind, name): (Kind, SmolStr)) -> Result<Self, &'static str> {
         Self::check(&name)?;
         Ok(Self::new(kind, name))
@@ -703,11 +723,11 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Names one request of a client, so that a retry is recognised.
+/// Identifies one client request, so that retries can be deduplicated.
 ///
-/// A retry has the same id as the first try; two requests never share one.
-// Packed, since there are many requests and they are moved a lot: with an alignment of 16 bytes, each would be a quarter
-// larger. Encoded as 16 bytes, since a number of variable length is written byte by byte.
+/// A retry has the same id as the first attempt. Two requests never share an id.
+// Packed, since requests are numerous and moved often: with 16-byte alignment, each would be a
+// quarter larger. Encoded as 16 bytes, since a varint is written byte by byte.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(from = "[u8; 16]", into = "[u8; 16]")]
 #[repr(Rust, packed(8))]

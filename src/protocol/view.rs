@@ -1,4 +1,5 @@
-//! A view: the membership of one epoch, agreed by all (see [`super::agreement`]).
+//! A view: the membership of one epoch, decided by consensus (see [`super::agreement`]), with its
+//! cluster config and recovery state.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,26 +8,27 @@ use super::outage::{Absent, Loss, Outage, Ranking};
 use super::site::Site;
 use super::types::{ClusterId, Epoch, FolderId, Mark, Member, NodeId, NodeName, Terms};
 
-/// The most possible losses that are reported. The oldest one is dropped for a further one.
+/// The most possible losses that are reported. Beyond that, the oldest is dropped.
 pub(crate) const LOSSES_MAX: usize = 16;
 
 /// The membership of one epoch of one cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct View {
-    /// The line of views that this one belongs to.
+    /// The cluster that this view belongs to.
     pub cluster: ClusterId,
-    /// The number of this view in its line.
+    /// The sequence number of this view in its cluster.
     pub epoch: Epoch,
     /// All members, sorted by identity, one per name.
     pub members: Vec<Member>,
     /// Members that are about to leave: they hold no copies and own nothing.
     pub leaving: Vec<NodeId>,
-    /// The settings in force.
+    /// The cluster config in force.
     pub terms: Terms,
     /// The state of the recovery from lost members and stores.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub recovery: Option<Box<Recovery>>,
-    /// What later releases add. All members must have the same view, so a node passes this on.
+    /// Fields that later releases add. All members must have the same view, so a node passes them
+    /// on unchanged.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
 }
@@ -34,53 +36,56 @@ pub struct View {
 /// A view's record of lost members, and of the stores of its members: see `members/restore.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
-    /// Whether the members answer nobody, since they wait for folders.
+    /// Whether the members serve nothing because they wait for stores.
     pub waits: bool,
-    /// The last view that went on from the folders.
+    /// The last view that was restored from the stores.
     pub restored: Option<Restored>,
-    /// The last epoch that went on after a possible loss.
+    /// The last epoch in which the cluster continued after a possible loss.
     pub lost_at: Epoch,
     /// The possible losses that no operator has accepted, oldest first. They count only in a view that [tracks them](View::tracks_losses).
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub losses: Vec<Loss>,
-    /// The outages of those losses whose stores may still come back.
+    /// The outages of those losses whose stores may still return.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub outages: Vec<Outage>,
     /// The members that were lost since the last complete barrier, if a newcomer was admitted before the next one. Only newcomers read this.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub vanished: Vec<(NodeId, Option<Site>)>,
-    /// What later releases add.
+    /// Fields that later releases add.
     #[serde(default, deserialize_with = "growing::short")]
     pub later: Later,
 }
 
-/// How a view went on from the folders.
+/// How a view was restored from the stores.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Restored {
     /// Its epoch.
     pub epoch: Epoch,
-    /// The members whose records count.
+    /// The members whose records on disk are restored.
     pub disks: Vec<NodeId>,
-    /// The members that have not stopped, and whose memories count.
+    /// The members that kept running, and whose in-memory state counts.
     pub memories: Vec<NodeId>,
-    /// The members that bring all their copies of the base. The others have only what has reached them since.
+    /// The members that bring all their copies as of the base view. The others have only what has
+    /// reached them since.
     pub holders: Vec<NodeId>,
-    /// The members whose folders have less than they should have, or have been in no view since the base.
+    /// The members whose stores have less than they should, or have been in no view since the base
+    /// view.
     pub behind: Vec<NodeId>,
-    /// The former members that do not bring what they had.
+    /// The former members that do not bring their data back.
     pub missing: Vec<NodeId>,
-    /// Whether some server may have had all its copies on these.
+    /// Whether some actor may have had all its copies on the `missing` members.
     pub is_lossy: bool,
-    /// The members whose previous stores count.
+    /// The members whose previous stores are restored.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub previous: Vec<NodeId>,
-    /// How many changes each store had. A node that comes later and remembers more of them proves that these were old copies.
+    /// The change counter of each store. A node that arrives later and remembers a higher counter
+    /// proves that the store was an old copy.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub changes: Vec<(FolderId, u64)>,
 }
 
 impl View {
-    /// The view that every node starts with: a cluster of itself, which serves nobody.
+    /// The view that every node starts with: a cluster of only itself, which serves nothing.
     pub fn alone(cluster: ClusterId, me: Member) -> Self {
         Self {
             cluster,
@@ -106,17 +111,17 @@ impl View {
         self.members.iter().map(|m| &m.id)
     }
 
-    /// Whether this very life of a node is a member.
+    /// Whether exactly this incarnation is a member.
     pub fn contains(&self, id: &NodeId) -> bool {
         self.ids().any(|m| m == id)
     }
 
-    /// The member of that name, whichever its incarnation.
+    /// The member called `name`, in whichever incarnation.
     pub fn named(&self, name: &NodeName) -> Option<&Member> {
         self.members.iter().find(|m| m.id.name == *name)
     }
 
-    /// Members that hold copies and own servers: all but the leaving.
+    /// The members that hold copies and own actors: all except the leaving.
     pub fn active(&self) -> impl Iterator<Item = &NodeId> {
         self.ids().filter(|id| !self.leaving.contains(id))
     }
@@ -126,12 +131,13 @@ impl View {
         self.active().any(|a| a == id)
     }
 
-    /// Whether all members know the rules for moves and for full members.
+    /// Whether all members support moves and the rules for full members.
     pub fn shares_load(&self) -> bool {
         self.members.iter().all(|member| member.reports_load)
     }
 
-    /// The settings that all active members were started with, if these are others than those in force.
+    /// The cluster config that all active members were started with, if it differs from the one in
+    /// force.
     pub fn wanted_terms(&self) -> Option<Terms> {
         let active = |member: &&Member| !self.leaving.contains(&member.id);
         let mut members = self.members.iter().filter(active);
@@ -140,8 +146,8 @@ impl View {
         (agreed && first != self.terms).then_some(first)
     }
 
-    /// The next view of this line, with these changes applied: `out` removed, `join` admitted in the place
-    /// of an earlier life of the same name, `leaving` marked.
+    /// The next view of this cluster, with these changes: `out` removed, `join` admitted in place
+    /// of any earlier incarnation of its name, and `leaving` marked.
     #[must_use]
     pub fn next(&self, out: &[NodeId], join: Option<&Member>, leaving: &[NodeId]) -> Self {
         let mut members: Vec<Member> = self
@@ -168,9 +174,9 @@ impl View {
     }
 }
 
-// The folders.
+// Stores and cold start.
 impl View {
-    /// Whether each member has a folder.
+    /// Whether every member has a store.
     pub fn has_folders(&self) -> bool {
         self.members.iter().all(|member| member.folder.is_some())
     }
@@ -190,21 +196,21 @@ impl View {
         self.recovery.as_ref().map_or(Epoch(0), |it| it.lost_at)
     }
 
-    /// The same view, which waits for folders.
+    /// This view, marked as waiting for stores.
     #[must_use]
     pub fn waiting(mut self) -> Self {
         self.recovery.get_or_insert_default().waits = true;
         self
     }
 
-    /// The same view, which goes on after a possible loss.
+    /// This view, marked as continuing after a possible loss.
     #[must_use]
     pub fn after_loss(mut self) -> Self {
         self.recovery.get_or_insert_default().lost_at = self.epoch;
         self
     }
 
-    /// The same members, who go on from their folders.
+    /// A view with the same members, restored from their stores.
     #[must_use]
     pub fn with_restored(mut self, restored: Restored) -> Self {
         self.epoch = restored.epoch;
@@ -214,9 +220,10 @@ impl View {
     }
 }
 
-// The open losses.
+// Unaccepted losses and outages.
 impl View {
-    /// Whether the view carries the open losses, and can have outages. If not, each member reports the losses that it has seen itself.
+    /// Whether the view carries the unaccepted losses, and can have outages. If not, each member
+    /// reports the losses that it has seen itself.
     pub fn tracks_losses(&self) -> bool {
         self.members.iter().all(|member| member.knows_outages)
     }
@@ -243,12 +250,12 @@ impl View {
         }
     }
 
-    /// Whether a member has brought that store back.
+    /// Whether a member has brought the `absent` store back.
     pub fn has_back(&self, absent: &Absent) -> bool {
         absent.back.as_ref().is_some_and(|id| self.contains(id))
     }
 
-    /// What decides where the copies are in this view.
+    /// The inputs that determine the placement of copies in this view.
     pub fn ranking(&self) -> Ranking {
         let has_sites = self.members.iter().all(|member| member.site.is_some());
         let active = self
@@ -271,7 +278,8 @@ impl View {
         }
     }
 
-    /// Puts `rest` in the place of the outage that began in the epoch `since`, if any. None ends the outage and its report: nothing is lost.
+    /// Replaces the outage that began in the epoch `since`, if any, with `rest`. None ends the
+    /// outage and clears its report, since nothing is lost.
     pub fn continue_outage(&mut self, since: Epoch, rest: Option<Outage>) {
         self.give_up_outage(since);
         let recovery = self.recovery.get_or_insert_default();

@@ -1,4 +1,5 @@
-//! Three nodes' memberships in virtual time, with chance for a network, and a stranger that knows the cookie.
+//! Three membership state machines in virtual time on a randomized network, and a non-member that
+//! knows the cookie.
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
@@ -13,11 +14,11 @@ use statekeeper::protocol::view::{Restored, View};
 use super::mutate::{broken, number};
 use crate::support::dice::Dice;
 
-/// No honest step wants more done than this; a hostile one must not either.
+/// No valid step has more effects than this, and a hostile one must not either.
 const EFFECTS_MAX: usize = 5_000;
-/// What a machine may be when it is printed, in bytes: its collections are bounded.
+/// The limit on the size of a state machine's debug output, in bytes. Its collections are bounded.
 const PRINTED_MAX: usize = 4 << 20;
-/// How much of the traffic is remembered.
+/// How many messages are kept as material for attacks.
 const HEARD_MAX: usize = 200;
 
 pub(crate) struct World {
@@ -26,9 +27,9 @@ pub(crate) struct World {
     nodes: Vec<Members>,
     net: Vec<(NodeId, NodeId, Msg)>,
     heard: Vec<(NodeId, Msg)>,
-    /// What the disks will tell their nodes.
+    /// The pending inputs from the disks to their nodes.
     from_disks: Vec<(usize, disks::Input)>,
-    /// How many messages were refused as no node's.
+    /// How many messages were refused as invalid.
     pub(crate) refused: u64,
 }
 
@@ -82,7 +83,7 @@ impl World {
         world
     }
 
-    /// Everybody is linked with everybody who lives, and perhaps with the stranger.
+    /// Links all current incarnations with each other, and optionally with the non-member.
     fn link(&mut self, stranger: bool) {
         let mut all: Vec<Member> = self.nodes.iter().map(|node| node.me().clone()).collect();
         all.extend(stranger.then(|| member(7, 5)));
@@ -95,7 +96,7 @@ impl World {
         }
     }
 
-    /// Time passes, and nothing is lost.
+    /// Advances time without faults.
     pub(crate) fn calm(&mut self) {
         self.now += 50;
         for n in 0..3 {
@@ -115,7 +116,7 @@ impl World {
         }
     }
 
-    /// Time passes, and chance rules.
+    /// Takes a random step: a fault, or time passing.
     pub(crate) fn stir(&mut self) {
         match self.dice.between(0, 20) {
             0 => {
@@ -137,7 +138,7 @@ impl World {
         }
     }
 
-    /// One step of one machine. Whatever the input: no panic, and everything within its limits.
+    /// One step of one state machine. Whatever the input, it must not panic or exceed its limits.
     fn step(&mut self, n: usize, input: Input) {
         let mut out = Vec::new();
         self.nodes[n].handle(Millis(self.now), input, &mut out);
@@ -152,7 +153,7 @@ impl World {
                         let at = self.dice.between(0, HEARD_MAX as u64) as usize;
                         self.heard[at] = (from.clone(), msg.clone());
                     }
-                    // What nobody takes in is lost.
+                    // Messages beyond the network's capacity are lost.
                     if self.net.len() < 1_000 {
                         self.net.push((from, to, msg));
                     }
@@ -191,7 +192,7 @@ impl World {
         }
     }
 
-    /// The machines are as large as machines are.
+    /// Checks that the state machines have not grown without bound.
     pub(crate) fn check_sizes(&self) {
         for node in &self.nodes {
             let printed = format!("{node:?}").len();
@@ -204,7 +205,7 @@ impl World {
         self.nodes.iter().all(|node| node.view().members.len() == 3)
     }
 
-    /// A message that no node of ours sends, or not now.
+    /// A message that no correct node sends, at least not now.
     pub(crate) fn attack(&mut self) -> Option<Attack> {
         let dice = &mut self.dice;
         let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.me().id.clone()).collect();
@@ -231,7 +232,7 @@ impl World {
         })
     }
 
-    /// Carries it out.
+    /// Delivers the attack.
     pub(crate) fn suffer(&mut self, attack: &Attack) {
         for _ in 0..attack.times {
             let (from, msg) = (attack.from.clone(), attack.msg.clone());
@@ -240,7 +241,7 @@ impl World {
     }
 }
 
-/// A view like that one, and wrong in some way, or right.
+/// A view similar to `like`, which may or may not be valid.
 fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
     let mut view = like.clone();
     view.epoch = Epoch(number(dice, like.epoch.0 + 1));
@@ -282,7 +283,7 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
     }
 }
 
-/// Gives `view` losses and outages that have never happened in a view `like` that one, at times too many.
+/// Adds losses and outages to `view` that never happened in the view `like`, sometimes too many.
 fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
     let count = |dice: &mut Dice| dice.pick(&[0, 1, 1, 1, 2, 20]).expect("there are some");
     let epoch = |dice: &mut Dice| Epoch(number(dice, like.epoch.0));
@@ -315,7 +316,7 @@ fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
     }
 }
 
-/// A folder that may be that of a member, with a note that no node writes.
+/// A store that may be a member's, with a manifest that no correct node writes.
 fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
     let noted = some_view(dice, view, ids);
     let mut note = Note::default().emptied_in(&noted);
@@ -339,7 +340,8 @@ fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
     }
 }
 
-/// Anything that can be said of a disk, but for the order to stop: any member may give that, and it would end the run.
+/// Arbitrary disk progress, except for a full shutdown: any member may order that, and it would end
+/// the run.
 fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
     let mut near = |near: u64| number(dice, near);
     Progress {
@@ -360,7 +362,7 @@ fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
     }
 }
 
-/// What somebody could say of itself who knows far too many nodes, or the wrong ones.
+/// The hello of a node that knows far too many nodes, or the wrong ones.
 fn greeting(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Greeting {
     let id = dice.pick(ids).expect("there are some");
     let role = dice.pick(&[Role::Looks, Role::Follows(id.clone()), Role::Member]);
@@ -390,7 +392,7 @@ fn some_pong(dice: &mut Dice, epoch: Epoch) -> Pong {
     Pong { epoch, sent }
 }
 
-/// A message that nothing led to.
+/// An unsolicited, generated message.
 fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
     let epoch = Epoch(number(dice, view.epoch.0));
     let id = dice.pick(ids).expect("there are some");

@@ -1,4 +1,5 @@
-//! From what nodes of ours send to what they never do: cut, flipped, stale, foreign, impossible, made up.
+//! Mutates valid messages into invalid ones: truncated, bit-flipped, stale, foreign, impossible or
+//! generated.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use statekeeper::protocol::types::{Epoch, Key, Kind, NodeId, RequestId};
 
 use crate::support::dice::Dice;
 
-/// Numbers at which something could overflow or be out of reach.
+/// Boundary values, at which something could overflow or be out of range.
 pub(crate) const EXTREMES: [u64; 9] = [
     0,
     1,
@@ -33,7 +34,7 @@ pub(crate) fn number(dice: &mut Dice, near: u64) -> u64 {
     near.wrapping_add(dice.between(0, 5)).wrapping_sub(2)
 }
 
-/// Breaks bytes in one of the ways in which bytes break.
+/// Corrupts `bytes` by random truncation, bit flips, overwrites, insertions or duplication.
 pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
     for _ in 0..dice.between(1, 4) {
         let at = dice.between(0, bytes.len() as u64) as usize;
@@ -42,7 +43,7 @@ pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
             1 if at < bytes.len() => bytes[at] ^= 1 << dice.between(0, 8),
             2 if at < bytes.len() => bytes[at] = dice.roll() as u8,
             3 => bytes.insert(at, dice.roll() as u8),
-            // A length that claims to be endless.
+            // A huge length prefix.
             4 => drop(bytes.splice(at..at, [0xff; 9])),
             _ => {
                 let again = bytes[at..].to_vec();
@@ -53,7 +54,7 @@ pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
     }
 }
 
-/// The same value after its bytes were broken, if they still mean anything.
+/// The value after corrupting its encoding, if that still deserializes.
 pub(crate) fn broken<T: Serialize + DeserializeOwned>(dice: &mut Dice, value: &T) -> Option<T> {
     let mut encoded = Vec::new();
     growing::write(value, &mut encoded).expect("it has a form");
@@ -61,7 +62,7 @@ pub(crate) fn broken<T: Serialize + DeserializeOwned>(dice: &mut Dice, value: &T
     growing::read(&encoded).ok()
 }
 
-/// A message that no node of ours sends, or not now.
+/// A message that no correct node sends, at least not now.
 pub(crate) fn message(dice: &mut Dice, msg: &Msg, keys: &[Key], nodes: &[NodeId]) -> Option<Msg> {
     match dice.between(0, 4) {
         0 => broken(dice, msg),
@@ -90,7 +91,7 @@ fn some_data(dice: &mut Dice) -> Blob {
     Blob::from(vec![dice.roll() as u8; length])
 }
 
-/// Changes one part of a message.
+/// Changes one field of a message.
 fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
     match msg {
         Msg::OwnerIs { key, .. } => *key = some_key(dice, all),
@@ -213,7 +214,7 @@ fn some_report(dice: &mut Dice) -> Report {
     }
 }
 
-/// A message that nothing led to.
+/// An unsolicited, generated message.
 fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let key = some_key(dice, keys);
     let (gen_, ver) = (Epoch(number(dice, 2)), number(dice, 2));

@@ -1,4 +1,5 @@
-//! Three nodes of one part each, with chance for a network: the valid traffic that hostile messages are made of.
+//! Three nodes with one shard each on a randomized network. Their valid traffic is the source of
+//! the hostile messages.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -16,20 +17,20 @@ use statekeeper::protocol::view::View;
 use super::mutate;
 use crate::support::dice::Dice;
 
-/// Limits small enough to be met all the time.
+/// Limits small enough to be reached all the time.
 const PENDING_MAX: usize = 64;
 pub(crate) const BYTES_MAX: usize = 64 * 1024;
-/// No honest step wants more done than this; a hostile one must not either.
+/// No valid step has more effects than this, and a hostile one must not either.
 const EFFECTS_MAX: usize = 20_000;
-/// How much of the traffic is remembered.
+/// How many frames are kept as material for attacks.
 const HEARD_MAX: usize = 200;
-/// How often a healing cluster gets to say everything until it must be quiet.
+/// The most rounds of message delivery before a recovering cluster must be quiescent.
 const ROUNDS_MAX: usize = 400;
 
 /// No timer is due at that time.
 const TICK: Input = Input::Tick { now_ms: 0 };
 
-/// A frame on its way.
+/// A frame in flight.
 #[derive(Clone, Debug, PartialEq)]
 struct Packet {
     from: NodeId,
@@ -58,7 +59,7 @@ struct Node {
     id: NodeId,
     part: Part,
     leased: bool,
-    /// What the servers were given, oldest first; none while a server is down.
+    /// The mailbox of each actor, oldest request first. An actor that is down has none.
     servers: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
     /// Requests without an answer.
     open: BTreeMap<u64, Key>,
@@ -69,11 +70,11 @@ pub(crate) struct World {
     nodes: Vec<Node>,
     pub(crate) keys: Vec<Key>,
     net: Vec<Packet>,
-    /// Some of what was ever sent, to make hostile messages of.
+    /// A sample of the frames sent, from which hostile messages are made.
     heard: Vec<Packet>,
     view: View,
     tokens: u64,
-    /// Why messages were refused as no member's.
+    /// How often messages were refused as invalid, by reason.
     pub(crate) refused: BTreeMap<String, u64>,
     /// How many requests got which kind of answer.
     pub(crate) answers: BTreeMap<&'static str, u64>,
@@ -133,7 +134,7 @@ impl World {
         }
     }
 
-    /// One step of whatever may happen in a cluster.
+    /// Takes one random step of anything that can happen in a cluster.
     pub(crate) fn stir(&mut self) {
         let n = self.dice.between(0, 3) as usize;
         match self.dice.between(0, 100) {
@@ -193,7 +194,7 @@ impl World {
         }
     }
 
-    /// A message that no node of ours sends, or not now, or not to that one, or not so often.
+    /// A message that no correct node sends, at least not now, to this receiver, or this often.
     pub(crate) fn attack(&mut self) -> Option<Attack> {
         let heard = self.dice.pick(&self.heard)?;
         let mut nodes: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
@@ -229,7 +230,7 @@ impl World {
         })
     }
 
-    /// Carries it out.
+    /// Delivers the attack.
     pub(crate) fn suffer(&mut self, attack: &Attack) {
         let taken = attack.taken.clone().map(|(number, except)| Taken {
             number,
@@ -253,7 +254,7 @@ impl World {
         self.dice.pick(&self.keys.clone()).expect("there are keys")
     }
 
-    /// A client asks; some calls are large enough to fill the part soon.
+    /// A client makes a call. Some calls are large enough to fill the shard quickly.
     fn ask(&mut self, n: usize) {
         self.tokens += 1;
         let (token, key) = (self.tokens, self.key());
@@ -297,7 +298,7 @@ impl World {
     }
 
     fn receive(&mut self, packet: &Packet) {
-        // A connection is bound to two lives.
+        // A connection is bound to two incarnations.
         let Some(n) = self.nodes.iter().position(|node| node.id == packet.to) else {
             return;
         };
@@ -312,7 +313,7 @@ impl World {
         self.follow_up(n, packet);
     }
 
-    /// A server handles its oldest request.
+    /// An actor handles its oldest request.
     fn run(&mut self, n: usize) {
         let busy: Vec<Key> = self.nodes[n]
             .servers
@@ -370,7 +371,8 @@ impl World {
         }
     }
 
-    /// One is lost, with all that it had; or who is missing joins, if all copies are in place.
+    /// Either one node is lost with all its data, or the missing node joins if all copies are in
+    /// place.
     fn change_view(&mut self) {
         let n = self.dice.between(0, 3) as usize;
         let absent = (0..3).find(|n| !self.view.contains(&self.nodes[*n].id));
@@ -426,7 +428,8 @@ impl World {
         self.follow_up(n, &input);
     }
 
-    /// Carries out what a part wants after a step. Whatever its `cause`: no panic, right books, everything within its limits.
+    /// Carries out a shard's effects after a step. Whatever the `cause`, the shard must not panic,
+    /// fail its audit, or exceed its limits.
     fn follow_up(&mut self, n: usize, cause: &dyn Debug) {
         let Node { id, part, .. } = &mut self.nodes[n];
         if let Err(wrong) = part.engine().audit() {
@@ -492,13 +495,13 @@ impl World {
             }
             Effect::Refused { reason, .. } => *self.refused.entry(reason).or_default() += 1,
             Effect::Broken(invariant) => panic!("broken: {invariant}"),
-            // These nodes have no membership, and their servers call nobody.
+            // These nodes have no membership, and their actors make no calls.
             _ => {}
         }
     }
 
     fn send(&mut self, packet: Packet) {
-        // What nobody takes in is lost.
+        // Frames beyond the network's capacity are lost.
         if self.net.len() >= 1_000 {
             return;
         }
@@ -512,7 +515,7 @@ impl World {
         self.net.push(packet);
     }
 
-    /// All faults end; then every request gets its answer.
+    /// Ends all faults, and runs until every request is answered.
     pub(crate) fn heal(&mut self) {
         for node in &mut self.nodes {
             node.leased = true;
@@ -541,7 +544,7 @@ impl World {
         }
     }
 
-    /// Nobody waits for anything: nothing is held for anybody.
+    /// Checks that no request is pending and no bytes are held.
     pub(crate) fn is_released(&self) -> Result<(), String> {
         for node in &self.nodes {
             let held = node.part.engine().held_bytes();

@@ -1,4 +1,5 @@
-//! The books of what was decided and promised, and what is checked against them.
+//! The ledger of decided views and acknowledged operations, and the invariants that are checked
+//! against it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ impl World {
         }
     }
 
-    /// A node says that something may be lost: nobody can be held to what was acknowledged before.
+    /// A node reports a possible loss, so the operations acknowledged before it need not survive.
     pub fn tell_loss(&mut self) {
         self.books.told = true;
         self.books.acked.clear();
@@ -27,7 +28,7 @@ impl World {
             .for_each(|(_, before)| before.clear());
     }
 
-    /// A view is decided, as somebody says.
+    /// Records a view that some node reports as decided, and checks V1 and V2.
     pub fn decided(&mut self, view: &View) {
         let books = &mut self.books;
         let known = books
@@ -57,7 +58,7 @@ impl World {
         }
     }
 
-    /// An owner answers a request.
+    /// Records an owner's answer to a request, and checks I1 and I2.
     pub fn answered(&mut self, at: Place, answer: &Answer) {
         let Answer::Reply(reply) = answer else { return };
         let (op, state) = (reply[0], &reply[1..]);
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    /// What must hold at any time.
+    /// Checks the invariants that must hold in every state.
     pub fn check(&mut self) {
         let mut violated = Vec::new();
         for (_, node) in self.living() {

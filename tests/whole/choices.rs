@@ -1,4 +1,4 @@
-//! What can happen next, and what comes of it.
+//! The model's actions, transitions and properties.
 
 use statekeeper::protocol::members;
 use statekeeper::protocol::types::Millis;
@@ -6,17 +6,17 @@ use stateright::{Model, Property};
 
 use super::world::*;
 
-/// What can happen.
+/// An action of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// What was sent first arrives, or a tick passes.
+    /// The oldest message in flight arrives, or a tick passes.
     Step,
-    /// All of that until the next tick.
+    /// All default steps up to the next tick.
     Round,
-    /// What would arrive next waits until the next tick, and all that follows it on its lane.
+    /// The next message, and all that follow it on its lane, are delayed until the next tick.
     Hold,
     Crash(Place),
-    /// A witness tells everybody that the crashed is dead.
+    /// A guardian reports the crashed node's death to all nodes.
     Obituary,
     Restart(Place),
     Cut(Place),
@@ -28,7 +28,7 @@ pub enum Action {
 }
 
 impl Cfg {
-    /// The first state, in which nodes of one cluster have found each other.
+    /// The initial state. If `formed` is set, the nodes are already one cluster.
     pub fn first(&self) -> World {
         let mut w = World {
             now: Millis(1_000),
@@ -53,7 +53,7 @@ impl Cfg {
         for at in 0..self.nodes {
             self.start(&mut w, at);
         }
-        // They have listened for long.
+        // Let the listening period before bootstrap pass.
         (0..10).for_each(|_| self.round(&mut w));
         if self.formed {
             for at in 1..self.nodes {
@@ -75,7 +75,7 @@ impl Cfg {
         w.connect(at, to);
     }
 
-    /// One step of the default schedule; whether it was the tick.
+    /// Takes one step of the default schedule. Returns whether it was a tick.
     fn step(&self, w: &mut World) -> bool {
         w.fresh = false;
         let next = w.mail.iter().position(|(lane, _)| !w.held.contains(lane));
@@ -95,7 +95,7 @@ impl Cfg {
         assert!(steps < 2_000, "the nodes never fall silent");
     }
 
-    /// Whether the run is over, and was quiet for long enough.
+    /// Whether the run is over, and has been undisturbed long enough to recover.
     fn is_due(&self, w: &World) -> bool {
         w.ticks == self.ticks
             && w.disturbed + self.heal_ticks <= w.ticks

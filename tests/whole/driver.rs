@@ -1,4 +1,5 @@
-//! The driver of the machines: it feeds them, plays their servers, and carries out their effects, as the program does.
+//! Drives the state machines as the runtime does: feeds them inputs, simulates their actors, and
+//! carries out their effects.
 
 use std::collections::VecDeque;
 use std::iter::from_fn;
@@ -14,7 +15,7 @@ use super::world::*;
 use crate::model::loose;
 
 impl Cfg {
-    /// A process starts, alone.
+    /// Starts a process, in a view of its own.
     pub fn start(&self, w: &mut World, at: Place) {
         let before = (w.lives[at] > 0).then_some(w.lives[at]);
         w.lives[at] = NodeId::next_incarnation(1, before, self.planted);
@@ -64,7 +65,7 @@ impl Cfg {
                     w.note(&msg);
                     w.send(&me, &to, false, Item::Control(msg));
                 }
-                // These nodes have no folders.
+                // These nodes have no stores.
                 members::Effect::Disk(_) => {}
                 members::Effect::Install(view) => {
                     w.decided(&view);
@@ -110,7 +111,7 @@ impl Cfg {
         if w.node(other).is_some() {
             w.connect(at, other);
         } else if w.lives[other] > 0 && !w.is_cut(at) {
-            // Its machine says that nobody listens.
+            // Its host refuses the connection.
             let Member { id, addr, .. } = member(other, w.lives[other]);
             let refused = members::Input::DialRefused {
                 name: id.name,
@@ -120,7 +121,7 @@ impl Cfg {
         }
     }
 
-    /// This life is over: its connections and its state are gone.
+    /// Ends an incarnation: its connections and its state are gone.
     fn rejoin(&self, w: &mut World, at: Place, old: &NodeId, me: &Member) {
         w.books.rejoined = true;
         w.lossy = true;
@@ -132,12 +133,13 @@ impl Cfg {
         w.post(&me.id, true, Item::Dissolve(view));
     }
 
-    /// Gives the part one input.
+    /// Gives the shard one input.
     pub fn part(&self, w: &mut World, at: Place, input: Input) {
         self.drive(w, at, false, |part, lease| part.handle(lease, input));
     }
 
-    /// A step of the part, and of its server, which handles each request at once. `relays`: the part passes on the answer of an owner.
+    /// Runs one step of the shard and of its actor, which handles each request at once. `relays`:
+    /// whether the shard is relaying an owner's answer.
     fn drive(&self, w: &mut World, at: Place, relays: bool, step: impl FnOnce(&mut Part, Leased)) {
         let mut given = VecDeque::from(w.step_part(at, relays, step));
         while let Some(node) = w.node(at) {
@@ -160,7 +162,7 @@ impl Cfg {
         }
     }
 
-    /// What is under way arrives.
+    /// Delivers an item in flight.
     pub fn deliver(&self, w: &mut World, lane: &Lane, item: Item) {
         let (at, from) = (place(&lane.to), lane.from.clone());
         if w.life(&lane.to).is_none() {
@@ -211,7 +213,7 @@ impl Cfg {
         }
     }
 
-    /// Time passes.
+    /// Advances time by one tick.
     pub fn tick(&self, w: &mut World) {
         w.now = w.now + TICK;
         w.ticks += 1;
@@ -220,14 +222,14 @@ impl Cfg {
         w.cut = w.cut.filter(|(_, until)| *until > w.now);
         for at in 0..PLACES {
             self.members(w, at, members::Input::Tick);
-            // Only timers need the time of day, and this server sets none.
+            // Only timers need the wall clock, and this actor sets none.
             self.part(w, at, Input::Tick { now_ms: 0 });
             let status = w.node(at).map(|n| n.members.status(w.now));
             if matches!(status, Some(Status::Alone | Status::Suspended)) {
                 self.part(w, at, Input::Refuse);
             }
         }
-        // Clients whose request came to nothing ask the next node.
+        // Clients whose request failed or was lost retry on the next node.
         for (op, (asked, _)) in w.books.open.clone() {
             let lost = asked.is_none_or(|at| {
                 w.node(at)
@@ -243,11 +245,11 @@ impl Cfg {
         }
     }
 
-    /// Nobody asks the server of a node for a while.
+    /// Passivates the node's actor, as after an idle timeout.
     pub fn rest(&self, w: &mut World, at: Place) {
         let Some(node) = w.node(at) else { return };
         let (view, me) = (node.engine().view(), &node.members.me().id);
-        // All that it answered is answered: another node may be next.
+        // This owner has no answers outstanding, so another node may answer next in this epoch.
         let (of, me) = ((view.cluster, view.epoch), me.clone());
         if let Some(gen_) = node.engine().owns(&key()) {
             if w.books.ackers.get(&of) == Some(&me) {
@@ -292,7 +294,7 @@ impl Cfg {
     }
 }
 
-/// The server: its state is the list of the operations that it has applied.
+/// Simulates the actor, whose state is the list of the operations that it has applied.
 fn run(engine: &Engine, gen_: Epoch, request: &Request) -> Option<Ran> {
     let (_, _, data) = engine.owned_state(&key()).filter(|(of, ..)| *of == gen_)?;
     let op = request.payload[0];
@@ -307,7 +309,8 @@ fn run(engine: &Engine, gen_: Epoch, request: &Request) -> Option<Ran> {
 }
 
 impl World {
-    /// Lets a part take a step, sends its messages, and carries out its effects. Returns the requests for its server.
+    /// Runs one step of a shard, sends its messages, and carries out its effects. Returns the
+    /// requests for its actor.
     fn step_part(
         &mut self,
         at: Place,
@@ -322,7 +325,8 @@ impl World {
             part,
             Leased::of(members.view(), members.leased_until() > self.now),
         );
-        // The age of a hint would keep states apart. `model_part.rs` checks the hints that a part learns.
+        // The age of a hint would distinguish otherwise equal states. `model_part.rs` checks the
+        // hints that a shard learns.
         part.set_hint(&key(), None);
         let (me, view) = (members.me().id.clone(), part.engine().view());
         let (line, epoch) = (view.cluster, view.epoch);
@@ -380,7 +384,7 @@ impl World {
         given
     }
 
-    /// Connects two nodes, unless they are.
+    /// Connects two nodes, unless they are connected already.
     pub fn connect(&mut self, a: Place, b: Place) {
         let (Some(x), Some(y)) = (self.node(a), self.node(b)) else {
             return;
@@ -406,7 +410,7 @@ impl World {
         }
     }
 
-    /// From one actor of a node to another.
+    /// Sends an item between the membership and the shard of one node.
     pub fn post(&mut self, me: &NodeId, of_parts: bool, item: Item) {
         let lane = Lane {
             from: me.clone(),
@@ -416,7 +420,7 @@ impl World {
         self.mail.push((lane, item));
     }
 
-    /// Ends a connection; what is under way on it is lost.
+    /// Closes a connection. Messages in flight on it are lost.
     pub fn hang_up(&mut self, me: &NodeId, peer: &NodeId) {
         if !self.links.contains(&(me.clone(), peer.clone())) {
             return;
@@ -430,7 +434,7 @@ impl World {
         self.links.remove(&(peer.clone(), me.clone()));
     }
 
-    /// All connections of a life end. What it sent before still arrives.
+    /// Closes all connections of an incarnation. Messages that it has already sent still arrive.
     pub fn unlink(&mut self, id: &NodeId, refused: bool) {
         let peers: Vec<NodeId> = self
             .links
@@ -445,7 +449,7 @@ impl World {
         }
     }
 
-    /// The process at a place ends.
+    /// Ends the process at `at`.
     pub fn end(&mut self, at: Place) {
         let Some(node) = self.nodes[at].take() else {
             return;

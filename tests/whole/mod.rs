@@ -1,20 +1,21 @@
-//! The whole protocol of a few nodes, model-checked as it runs: real `Members` and `Part`s, coupled as the
-//! program couples them; connections, clocks, clients and the adversary are abstract.
+//! Model-checks the whole protocol on a few nodes: the real `Members` and `Part` state machines,
+//! wired together as in the runtime. Connections, clocks, clients and the adversary are abstract.
 //!
 //! ```text
-//!   adversary ── crash, cut, hold, connect, forget … ──▶ world: one clock, one queue of envelopes
-//!                                                          │ to the front one's receiver
+//!   adversary ── crash, partition, hold, forget … ──▶ world: one clock, one message queue
+//!                                                          │ to the first message's receiver
 //!   clients ─────────Call──▶ ┌───────────────────────────┐ ▼
-//!   server ◀───Run, Ran────▶ │ Part  ◀─Install─ Members  │ × 3 ──▶ envelopes
+//!   actor ◀────Run, Ran────▶ │ shard ◀─Install─ Members  │ × 3 ──▶ messages
 //!                            │       ──Synced──▶         │
 //!                            └───────────────────────────┘
 //! ```
 //!
-//! Every interleaving of whole nodes is too much for any machine. So the schedule has a default (what was sent first
-//! arrives first; when nothing is under way a tick passes), and the checker explores every place and every order of a
-//! bounded number of deviations from it (Emmi, Qadeer and Rakamaric, "Delay-bounded scheduling", 2011): a connection
-//! that is slow for a tick, a crash between any two deliveries, a cut, a command, a request. The interleavings of each
-//! machine by itself are explored without such a bound in `model_data.rs`, `model_views.rs` and `model_lease.rs`.
+//! Exploring every interleaving of whole nodes is infeasible. So there is a default schedule:
+//! messages arrive in FIFO order, and a tick passes when none is in flight. The checker explores
+//! every position and order of a bounded number of deviations from it (Emmi, Qadeer and Rakamaric,
+//! "Delay-bounded scheduling", 2011): a connection that stalls for a tick, a crash between any two
+//! deliveries, a partition, a command, a request. `model_data.rs`, `model_views.rs` and
+//! `model_lease.rs` explore the interleavings of each state machine alone, without such a bound.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 

@@ -1,4 +1,5 @@
-//! The state: nodes, connections, what is under way, and the books of what was promised.
+//! The model's state: nodes, connections, messages in flight, and the ledger of acknowledged
+//! operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub const PLACES: usize = 3;
 /// Time passes in these steps.
 pub const TICK: Millis = Millis(100);
 
-/// As short as the rules allow, so that little time has to be explored.
+/// The shortest timings that the rules allow, so that few ticks have to be explored.
 pub const TIMINGS: Timings = Timings {
     heartbeat: TICK,
     lease: Millis(200),
@@ -28,7 +29,7 @@ pub const TIMINGS: Timings = Timings {
     retry: TICK,
 };
 
-/// What is seen to be wrong.
+/// The invariants that the model checks.
 pub mod checks {
     pub const I1: &str = "I1: at most one node answers writes in an epoch";
     pub const I2: &str = "I2: an acknowledged operation survives";
@@ -43,7 +44,7 @@ pub mod checks {
     pub const ALL: [&str; 10] = [I1, I2, I3, I4, V1, V2, V3, L1, C1, UNBROKEN];
 }
 
-/// What must happen in some run, lest a configuration be empty.
+/// What must happen in some run, so that a configuration is not vacuous.
 pub mod goals {
     pub const ANSWERED: &str = "every request is answered";
     pub const RECOVERED: &str = "all is well after the last disturbance";
@@ -76,7 +77,7 @@ pub fn place_of(name: &NodeName) -> Place {
 pub struct Node {
     pub members: Members,
     pub part: Part,
-    /// The part's requests of clients here, by token: which operation.
+    /// The operation of each pending client request on this node, by token.
     pub asked: BTreeMap<u64, u8>,
 }
 
@@ -86,7 +87,8 @@ impl Node {
     }
 }
 
-/// From one life to another; membership and parts have lanes of their own. Within a node, from itself.
+/// A FIFO channel from one incarnation to another. Membership and shards have separate lanes.
+/// Within a node, both ends are the same.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Lane {
     pub from: NodeId,
@@ -94,7 +96,7 @@ pub struct Lane {
     pub of_parts: bool,
 }
 
-/// What is under way.
+/// A message or event in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Item {
     Up(Member),
@@ -107,21 +109,21 @@ pub enum Item {
     Progress(Epoch, bool),
 }
 
-/// What may still be done to the cluster. Commands and requests come between ticks, the rest at any time.
+/// The remaining deviations. Commands and requests come between ticks, the others at any time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Budget {
     pub requests: u8,
-    /// A connection is slow for a tick.
+    /// A connection stalls for a tick.
     pub holds: u8,
     pub crashes: u8,
     /// A guardian witnesses a crash.
     pub obituaries: u8,
     pub restarts: u8,
-    /// A node is cut off from all others, for [`Cfg::cut_ticks`].
+    /// A node is partitioned from all others, for [`Cfg::cut_ticks`].
     pub cuts: u8,
     pub forgets: u8,
     pub leaves: u8,
-    /// An idle server goes to rest.
+    /// An idle actor is passivated.
     pub rests: u8,
     /// Who connects to whom.
     pub connects: &'static [(Place, Place)],
@@ -130,39 +132,41 @@ pub struct Budget {
 /// One configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Cfg {
-    /// How many nodes run in the beginning; members of one cluster, or each alone.
+    /// How many nodes run initially, and whether they form one cluster or are each alone.
     pub nodes: usize,
     pub formed: bool,
     /// Whether every node has a list of all.
     pub listed: bool,
-    /// Whether what the nodes write down outlives them.
+    /// Whether membership records survive a restart.
     pub files: bool,
-    /// Whether nodes end however many are left, between two ticks; and what that costs must be told.
+    /// Whether nodes may crash between two ticks however few remain. Any resulting loss must be
+    /// reported.
     pub reckless: bool,
-    /// Whether all must be well in the end.
+    /// Whether the cluster must have recovered by the end.
     pub heals: bool,
     pub budget: Budget,
-    /// How long a run is, and how long it takes until all is well after the last disturbance.
+    /// The length of a run, and the time allowed for recovery after the last disturbance.
     pub ticks: u8,
     pub heal_ticks: u8,
     pub cut_ticks: u64,
     pub planted: Planted,
 }
 
-/// What was decided and promised so far.
+/// The ledger of decided views and acknowledged operations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Books {
     pub decided: BTreeMap<(ClusterId, Epoch), View>,
     pub ackers: BTreeMap<(ClusterId, Epoch), NodeId>,
-    /// Operations in hand of clients: where, and what was acknowledged before they were first sent.
+    /// The clients' pending operations: the node of each, and the operations acknowledged before it
+    /// was first sent.
     pub open: BTreeMap<u8, (Option<Place>, BTreeSet<u8>)>,
     pub acked: BTreeSet<u8>,
     pub violated: BTreeSet<&'static str>,
-    /// More nodes were lost at once than the backups stand.
+    /// More nodes were lost at once than the backups cover.
     pub too_many: bool,
-    /// A node said that something may be lost.
+    /// A node has reported a possible loss.
     pub told: bool,
-    /// When the last crash was.
+    /// The time of the last crash.
     pub crashed: Option<Millis>,
     pub died: bool,
     pub rejoined: bool,
@@ -174,27 +178,27 @@ pub struct Books {
 pub struct World {
     pub now: Millis,
     pub ticks: u8,
-    /// Whether nothing happened since the last tick but commands.
+    /// Whether only commands have happened since the last tick.
     pub fresh: bool,
     pub nodes: [Option<Arc<Node>>; PLACES],
     pub lives: [u64; PLACES],
-    /// What the nodes wrote down.
+    /// The membership record of each node.
     pub files: [Memory; PLACES],
     /// Both directions of every connection.
     pub links: BTreeSet<(NodeId, NodeId)>,
-    /// What is under way, in the order in which it was sent.
+    /// The items in flight, in the order in which they were sent.
     pub mail: Vec<(Lane, Item)>,
-    /// Lanes that are slow until the next tick.
+    /// The lanes that are stalled until the next tick.
     pub held: BTreeSet<Lane>,
     pub cut: Option<(Place, Millis)>,
-    /// The crashed, in their last life, that nobody has witnessed.
+    /// The crashed incarnation whose death no guardian has reported yet.
     pub unwitnessed: Option<NodeId>,
     pub budget: Budget,
     pub disturbed: u8,
-    /// Something was lost, and not every copy is back in place.
+    /// A node was lost, and not every copy is repaired yet.
     pub lossy: bool,
     pub next_op: u8,
-    /// The connects that were ordered, and those of them that wait for a connection.
+    /// The `connect` commands issued so far, and those of them that wait for a connection.
     pub ordered: BTreeSet<(Place, Place)>,
     pub dialled: BTreeSet<(Place, Place)>,
     pub books: Books,
@@ -209,7 +213,7 @@ impl World {
         (0..PLACES).filter_map(|p| self.node(p).map(|n| (p, n)))
     }
 
-    /// The node with that very identity, if it runs.
+    /// The node with exactly this incarnation, if it runs.
     pub fn life(&self, id: &NodeId) -> Option<&Node> {
         self.node(place(id)).filter(|n| n.members.me().id == *id)
     }
@@ -218,7 +222,7 @@ impl World {
         self.cut.is_some_and(|(cut, _)| cut == place)
     }
 
-    /// Every living node has the same view, its lease, and its complete barrier.
+    /// Whether every live node has the same view, a lease, and a complete barrier.
     pub fn is_well(&self) -> bool {
         let mut views = self.living().map(|(_, n)| n.members.view());
         let Some(view) = views.next() else {

@@ -1,4 +1,4 @@
-//! Tests the agreement step by step. `tests/model_views.rs` explores all orders of the steps.
+//! Step-by-step tests of Paxos. `tests/model_views.rs` explores all message orders.
 
 use super::super::types::{ClusterId, Member};
 use super::*;
@@ -24,7 +24,8 @@ fn view(names: &str) -> View {
     }
 }
 
-/// All machines of `names`, of which the first `up` run; every message arrives, in order.
+/// One [`Agreement`] for each of `names`, of which the first `up` run. Every message arrives, in
+/// order.
 struct Net {
     nodes: Vec<Agreement>,
     up: usize,

@@ -1,13 +1,16 @@
-//! How a member admits a node that asks for it: the queue of candidates, and why a candidate is refused or has to wait.
+//! The member's side of a join: the queue of candidates, and why a candidate is refused or has to
+//! wait.
 //!
-//! A candidate waits until each member that this node hears is linked to it. If a member could not reach the newcomer, one of the two
-//! would be voted out again, after a pause for everybody. A member that this node does not hear is not waited for: it is about to be
-//! voted out itself. The same rule keeps a node away that was voted out for a broken link, until the link exists again. Members that
-//! a candidate has not met hear of it from this node, and dial it: it may be that only they can.
+//! A candidate waits until it is linked to every member that this node hears. If a member could not
+//! reach the newcomer, one of the two would be evicted again, and the whole cluster would pause. A
+//! member that this node does not hear is not waited for, since it is about to be evicted. The same
+//! rule keeps out a node that was evicted for a broken link, until the link is back. This node
+//! gossips the candidate to the members that it has not met, and they dial it: connections may work
+//! in that direction only.
 //!
-//! Rule: **Admission** (founding).
+//! Rule: **Admission** (bootstrap).
 //!
-//! [`Admission`] owns the queue. It reads the facts, the health of the members, and the contacts.
+//! [`Admission`] owns the queue. It reads the facts, the failure detector and the contacts.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +24,14 @@ use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The most joiners in the queue. Further ones are not queued, and ask again.
+/// The capacity of the join queue. Further joiners are not queued, and retry.
 const QUEUE_MAX: usize = 64;
 
-/// For how many heartbeats a candidate stays in the queue without asking again.
+/// The timeout, in heartbeats, after which a candidate that has not retried is dropped from the
+/// queue.
 const QUEUE_HEARTBEATS: u64 = 5;
 
-/// The nodes that have asked this one to admit them, one life per name.
+/// The nodes that have asked this node to admit them, one incarnation per name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Admission {
     queue: Vec<Candidate>,
@@ -42,7 +46,7 @@ struct Candidate {
 }
 
 impl Admission {
-    /// Queues or refuses a node that asks to be admitted. It is linked to the nodes in `met`.
+    /// Queues or refuses a join request. The joiner is linked to the nodes in `met`.
     pub(super) fn on_join(
         &mut self,
         facts: &Facts,
@@ -54,7 +58,7 @@ impl Admission {
     ) {
         let id = &member.id;
         if facts.view.contains(id) {
-            return out.push(facts.view_is(id, Epoch(0))); // the decision got lost
+            return out.push(facts.view_is(id, Epoch(0))); // the joiner missed the decision
         }
         if let Some(refusal) = refusal(facts, health, contacts, &member) {
             return out.push(send(id, Msg::Refused(refusal)));
@@ -62,7 +66,7 @@ impl Admission {
         let is_other = |c: &Candidate| c.member.id.name != id.name;
         self.queue.retain(|c| is_other(c) || c.member.id > *id);
         if self.queue.len() < QUEUE_MAX && self.queue.iter().all(is_other) {
-            // No honest node has more links, and the members come first among those that count.
+            // No correct node has more links, so this drops none of a valid request.
             met.truncate(LINKS_MAX);
             let asked = facts.now;
             self.queue.push(Candidate { member, met, asked });
@@ -73,21 +77,23 @@ impl Admission {
         self.queue.retain(|c| c.member.id != *peer);
     }
 
-    /// Drops the candidates that have stopped asking.
+    /// Drops the candidates that have stopped retrying.
     pub(super) fn drop_silent(&mut self, facts: &Facts) {
         let patience = facts.heartbeats(QUEUE_HEARTBEATS);
         self.queue.retain(|c| facts.now - c.asked < patience);
     }
 
-    /// Shows the view just installed to the candidates that it admits. A joiner hears of it only from a node that is linked to it.
+    /// Sends the newly installed view to the candidates that it admits. A joiner can learn of it
+    /// only from a node that it is linked to.
     pub(super) fn install(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         let is_admitted = |c: &mut Candidate| facts.view.contains(&c.member.id);
         let admitted = self.queue.extract_if(.., is_admitted);
         out.extend(admitted.map(|c| facts.view_is(&c.member.id, Epoch(0))));
     }
 
-    /// The joiner to admit next: one per view, and only when all copies of the view are in place. A sole active member can
-    /// make no copies, so it does not wait for them. Nor do members that have no memory for them.
+    /// The joiner to admit next: one per view, and only when all copies of the view are in place. A
+    /// sole active member cannot make copies, so it does not wait for them. Nor do members that
+    /// lack the memory for them.
     pub(super) fn next_joiner(
         &self,
         facts: &Facts,
@@ -95,7 +101,8 @@ impl Admission {
         refuses_loss: bool,
     ) -> Option<&Member> {
         let settled = facts.synced || facts.view.active().count() <= 1 || facts.view.waits();
-        // A newcomer would not know of a loss that an operator must accept first, and would answer clients.
+        // A newcomer would not know of a loss that an operator has yet to accept, and would answer
+        // clients.
         if !(settled || facts.needs_room())
             || refuses_loss
             || facts.role != Role::Member
@@ -103,8 +110,9 @@ impl Admission {
         {
             return None;
         }
-        // A node without a folder may be of a release that would answer in a view that waits.
-        // In the same way, one that knows no outages would serve the keys that wait, and an older one would take missing copies for granted.
+        // Guards against older releases. A node without a store might answer clients in a waiting
+        // view. One that predates outages would serve the unavailable keys, and one that reports no
+        // load would assume that the missing copies exist.
         let is_welcome = |c: &&Candidate| {
             (c.member.folder.is_some() || !facts.view.waits())
                 && (c.member.knows_outages || facts.view.outages().is_empty())
@@ -115,12 +123,12 @@ impl Admission {
         next.map(|c| &c.member)
     }
 
-    /// Whether a candidate waits that all members can reach, and whose name is free.
+    /// Whether there is a candidate that all members can reach, and whose name is free.
     pub(super) fn has_admissible(&self, facts: &Facts, health: &Health) -> bool {
         self.queue.iter().any(|c| c.is_admissible(facts, health))
     }
 
-    /// The names of the members that a waiting node has not met.
+    /// The names of the members that the candidate `joiner` has not met.
     pub(super) fn unmet_by(
         &self,
         facts: &Facts,
@@ -132,7 +140,7 @@ impl Admission {
         unmet.map(|id| id.name.clone()).collect()
     }
 
-    /// The members that have to hear of a candidate, so that they dial it.
+    /// The members that must learn of a candidate, so that they dial it.
     pub(super) fn unmet<'a>(&self, facts: &'a Facts, health: &Health) -> BTreeSet<&'a NodeId> {
         let waiting = self.queue.iter();
         waiting.flat_map(|c| c.unmet(facts, health)).collect()
@@ -146,7 +154,7 @@ impl Candidate {
             .view
             .named(&joiner.id.name)
             .is_none_or(|old| facts.dead.contains(&old.id));
-        // Two members with copies of one folder could not be told apart after a stop of all.
+        // A cold start could not distinguish two members with copies of the same store.
         let free = free && twin_of(joiner, &facts.view).is_none();
         let reached = self.unmet(facts, health).next().is_none();
         free && facts.links.contains(&joiner.id)
@@ -160,7 +168,7 @@ impl Candidate {
     }
 }
 
-/// The member of another name that has the same folder as `joiner`.
+/// The member with a different name that has the same store as `joiner`.
 pub(super) fn twin_of<'a>(joiner: &Member, view: &'a View) -> Option<&'a Member> {
     let is_twin = |it: &&Member| it.folder == joiner.folder && it.id.name != joiner.id.name;
     joiner.folder.and(view.members.iter().find(is_twin))

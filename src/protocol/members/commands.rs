@@ -1,13 +1,14 @@
-//! Holds an operator's commands until they have a result. A command leaves only with its answer, so it gets exactly one.
+//! Pending operator commands and their timeouts. A command is removed only when it is answered, so
+//! it gets exactly one answer.
 
 use super::facts::{Facts, PATIENCE_HEARTBEATS};
 use super::interface::{Effect, Failure, answer};
 use crate::protocol::types::Millis;
 
-/// The most commands that wait. Further ones fail at once, with `NoAnswer` or `Overtaken`.
+/// The most pending commands. Further ones fail at once, with `NoAnswer` or `Overtaken`.
 const COMMANDS_MAX: usize = 64;
 
-/// The waiting commands of one kind, oldest first. Each is about a `T`.
+/// The pending commands of one kind, oldest first. Each has an argument of type `T`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Commands<T>(Vec<Command<T>>);
 

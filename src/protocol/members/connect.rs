@@ -1,9 +1,11 @@
-//! Answers an operator's `connect`: it succeeds when the peer is in this node's view, and otherwise says why the peer is not.
+//! Answers an operator's `connect`: it succeeds once the peer is in this node's view, and otherwise
+//! reports why the peer is not.
 //!
-//! Rule: **Connect** (founding).
+//! Rule: **Connect** (bootstrap).
 //!
-//! [`Connects`] owns the waiting commands, which outlast a life. It adds their peers to the contacts, and removes a peer of another
-//! cluster again. It reads what the other rules know of the peer.
+//! [`Connects`] owns the pending commands, which outlive an incarnation. It adds their peers to the
+//! contacts, and removes a peer again if it belongs to another cluster. It reads the other rules'
+//! state about the peer.
 
 use super::commands::{Command, Commands};
 use super::contacts::Contacts;
@@ -15,12 +17,12 @@ use super::interface::{Effect, Failure, answer};
 use super::messages::Role;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
-/// The `connect` commands that wait.
+/// The pending `connect` commands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Connects(Commands<NodeId>);
 
 impl Connects {
-    /// Takes a command. Returns false if the command has failed at once.
+    /// Registers a command. Returns false if it failed immediately.
     pub(super) fn begin(
         &mut self,
         facts: &Facts,
@@ -45,7 +47,8 @@ impl Connects {
         &self.0
     }
 
-    /// Answers the connect commands that are decided: the peer is a member of this cluster, or of another one.
+    /// Answers the commands whose result is known: the peer is a member of this cluster, or of
+    /// another one.
     pub(super) fn answer_decided(
         &mut self,
         facts: &Facts,
@@ -76,13 +79,13 @@ impl Connects {
         self.fail(is_elsewhere, Failure::Established, contacts, out);
     }
 
-    /// The peer of the oldest command that has taken too long.
+    /// The peer of the oldest command that has timed out.
     pub(super) fn first_late(&self, now: Millis) -> Option<NodeId> {
         let late = self.0.iter().find(|c| c.is_late(now));
         late.map(|c| c.about.clone())
     }
 
-    /// Fails the commands for `peer` that have taken too long.
+    /// Fails the commands for `peer` that have timed out.
     pub(super) fn fail_late(
         &mut self,
         now: Millis,
@@ -95,18 +98,19 @@ impl Connects {
         self.fail(is_it, failure, contacts, out);
     }
 
-    /// Fails the commands for `peer`, which knows a living node of this node's name.
+    /// Fails the commands for `peer`, which knows another live node with this node's name.
     pub(super) fn on_name_in_use(&mut self, peer: &NodeName, out: &mut Vec<Effect>) {
         let failure = Err(Failure::NameInUse);
         self.0.answer(|c| c.about.name == *peer, &failure, out);
     }
 
-    /// Fails all commands, since this node leaves.
+    /// Fails all commands, because this node is leaving.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
         self.0.answer(|_| true, &Err(Failure::Overtaken), out);
     }
 
-    /// Fails the commands that match. A peer of another cluster is forgotten: it was a mistake to name it.
+    /// Fails the matching commands. A peer of another cluster is removed from the contacts, since
+    /// naming it was a mistake.
     fn fail(
         &mut self,
         matches: impl Fn(&Command<NodeId>) -> bool,

@@ -1,8 +1,11 @@
-//! Keeps the nodes that this one knows by name, dials them, and forgets those that nobody needs to wait for.
+//! Peer discovery: keeps the nodes that this node knows by name, reconnects to them with backoff,
+//! and forgets those that nobody needs to wait for. The names that an operator supplies (the seed
+//! nodes) are the node's *list*.
 //!
-//! Rule: **Names** (founding).
+//! Rule: **Discovery** (bootstrap).
 //!
-//! [`Contacts`] owns the names, and the mark of this node's own cluster; both outlast a life. It reads the facts and the greetings.
+//! [`Contacts`] owns the names, and the mark of this node's own cluster. Both outlive an
+//! incarnation. It reads the facts and the hellos.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,37 +18,40 @@ use crate::protocol::disks::Note;
 use crate::protocol::types::{Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The incarnation of a node that stands on a list, and that nobody has met. No life has this number.
+/// The placeholder incarnation of a listed node that nobody has met. No real incarnation has this
+/// number.
 pub(super) const NEVER_MET: u64 = 0;
-/// The most names that a node remembers. It does not wait for further ones.
+/// The most names that a node remembers. It does not wait for nodes beyond this limit.
 pub(super) const NAMES_MAX: usize = VIEW_MAX;
 
-/// At this limit, the node drops the forgotten name with the lowest incarnation, which then is a name like any other again.
+/// The most names that are remembered as forgotten. Beyond that, the entry with the lowest
+/// incarnation is evicted, and its name can be learnt again.
 const FORGOTTEN_MAX: usize = 256;
 
-/// The longest pause, in heartbeats, before a node that does not answer is dialled again.
+/// The maximum reconnect backoff, in heartbeats, for a node that does not answer.
 pub(super) const PAUSE_HEARTBEATS: u64 = 4;
 
-/// For how long a member remembers a node that was here and cannot be reached any more. When the node is back after that, it finds the
-/// cluster like a new one, since it dials the others itself.
+/// How long a member remembers an unreachable node that it has met. A node that returns later finds
+/// the cluster like a new node, since it dials the others itself.
 const ABSENCE: Millis = Millis(10 * 60 * 1_000);
 
-/// The nodes that this one knows by name.
+/// The nodes that this node knows by name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Contacts {
     contacts: BTreeMap<NodeName, Contact>,
-    /// Listed names whose nodes use other names themselves, and when each is looked up next: a service has one name for all its nodes.
-    /// At [`NAMES_MAX`] the map is cleared, and fills again.
+    /// Listed names under which nodes with other names answer, and when each is next resolved: a
+    /// service has one DNS name for all its nodes. At [`NAMES_MAX`] the map is cleared, and fills
+    /// again.
     aliases: BTreeMap<NodeName, Millis>,
-    /// The latest view that this node was in or, while it is no member, has heard of.
+    /// The latest view that this node was in or, while it is not a member, has learnt of.
     latest: Option<Mark>,
     /// The names in the last view of this node's own cluster.
     fellows: BTreeSet<NodeName>,
-    /// The last life of each name that was forgotten.
+    /// The last incarnation of each forgotten name.
     forgotten: BTreeMap<NodeName, u64>,
-    /// Names of this machine, and whether their processes run.
+    /// The names of the nodes on this machine, and whether their processes run.
     neighbours: BTreeMap<NodeName, bool>,
-    /// The time that was configured in the place of [`ABSENCE`].
+    /// The configured override of [`ABSENCE`].
     absence: Option<Millis>,
 }
 
@@ -53,25 +59,27 @@ pub(super) struct Contacts {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Contact {
     member: Member,
-    /// Whether an operator has named it to this node: in its list, or in a `connect`.
+    /// Whether an operator named it to this node, in the list or in a `connect`.
     listed: bool,
-    /// Whether it was found behind an alias. The platform that runs a service may replace each of its nodes by one of another name.
+    /// Whether it was discovered through an alias. The platform that runs a service may replace any
+    /// of its nodes by one with another name.
     found: bool,
-    /// Since when it is out of reach.
+    /// Since when it has been unreachable.
     since: Millis,
     /// When this node dials it next.
     next: Millis,
-    /// Whether nobody listened there when it was last dialled.
+    /// Whether the last connection attempt was refused.
     refused: bool,
-    /// The latest of its lives that has ceased to be a member.
+    /// Its latest incarnation that is no longer a member.
     over: Option<u64>,
-    /// The latest of its lives that has not left for good, as far as this node can tell.
+    /// Its latest incarnation that has not left permanently, as far as this node knows.
     returns: Option<u64>,
 }
 
-// How names are learnt.
+// Learning names.
 impl Contacts {
-    /// Learns what this node knows at its start, from its list and from its last process.
+    /// Loads what this node knows at startup: its list, and the membership record of its previous
+    /// process.
     pub(super) fn recall(&mut self, now: Millis, memory: &Memory) {
         for member in &memory.known {
             if member.id.incarnation == NEVER_MET {
@@ -84,8 +92,9 @@ impl Contacts {
         self.latest = memory.latest;
     }
 
-    /// Learns the last view from this node's folder, unless its last process knew a later one, or another cluster. The file of that
-    /// process is not synced, and belongs to one name.
+    /// Loads the last view from the manifest of this node's store, unless the membership record
+    /// names a later view or another cluster. The membership record is not fsynced, and is tied to
+    /// one node name.
     pub(super) fn recall_note(&mut self, now: Millis, note: &Note) {
         let is_news = |mark: &Mark| {
             self.latest
@@ -101,7 +110,7 @@ impl Contacts {
         }
     }
 
-    /// Remembers a node by its name. Of two lives it keeps the later one.
+    /// Remembers a node by its name. Of two incarnations, the later one is kept.
     pub(super) fn learn(&mut self, now: Millis, member: &Member) {
         if let Some(contact) = self.contacts.get_mut(&member.id.name) {
             if contact.member.id < member.id {
@@ -129,7 +138,7 @@ impl Contacts {
         }
     }
 
-    /// Remembers a node that an operator has named to this one.
+    /// Remembers a node that an operator has named to this node.
     pub(super) fn list(&mut self, now: Millis, member: &Member) {
         self.learn(now, member);
         if let Some(contact) = self.contacts.get_mut(&member.id.name) {
@@ -137,7 +146,7 @@ impl Contacts {
         }
     }
 
-    /// Takes `view` for the last view of this node's own cluster, and remembers its members.
+    /// Records `view` as the last view of this node's own cluster, and remembers its members.
     pub(super) fn learn_view(&mut self, now: Millis, view: &View) {
         for member in &view.members {
             self.learn(now, member);
@@ -146,14 +155,15 @@ impl Contacts {
         self.latest = Some(view.mark());
     }
 
-    /// Remembers that mark if it belongs to a later view of this node's own cluster.
+    /// Remembers `mark` if it identifies a later view of this node's own cluster.
     pub(super) fn learn_mark(&mut self, mark: Mark) {
         if self.latest.is_some_and(|own| own.cluster == mark.cluster) {
             self.latest = self.latest.max(Some(mark));
         }
     }
 
-    /// Learns that `peer` answers for another name, `called`. If nobody has met a node of that name, the name becomes an alias.
+    /// Records that `peer` answered under another name, `called`. If nobody has met a node of that
+    /// name, the name becomes an alias.
     pub(super) fn learn_alias(&mut self, facts: &Facts, called: &NodeName, peer: &Member) {
         if self
             .last_life(called)
@@ -166,39 +176,40 @@ impl Contacts {
             let next = facts.now + facts.heartbeats(PAUSE_HEARTBEATS);
             self.aliases.insert(called.clone(), next);
         }
-        // The listed name of a service stands for several nodes, which answer one after the other.
+        // The listed name of a service stands for several nodes, which answer in turn.
         if self.aliases.contains_key(called) && peer.id.name != facts.me.id.name {
             self.find(facts.now, peer);
         }
     }
 
-    /// Records whether the process of a node of this machine runs.
+    /// Records whether the process of a node on this machine runs.
     pub(super) fn learn_neighbour(&mut self, name: &NodeName, runs: bool) {
         self.neighbours.insert(name.clone(), runs);
     }
 
-    /// Notes which life of a known node is linked. Any node may connect, so this one learns no name from that.
+    /// Records which incarnation of a known node is linked. Any node may connect, so a link alone
+    /// adds no name.
     pub(super) fn meet(&mut self, peer: &Member) {
         if self.contacts.contains_key(&peer.id.name) {
             self.learn(Millis(0), peer);
         }
     }
 
-    /// Records that this life was a member, and will never be one again.
+    /// Records that this incarnation was a member, and will never be one again.
     pub(super) fn end_membership(&mut self, id: &NodeId) {
         if let Some(contact) = self.contacts.get_mut(&id.name) {
             contact.over = contact.over.max(Some(id.incarnation));
         }
     }
 
-    /// Records that a later life may come back after this one.
+    /// Records that a later incarnation of `id` may return.
     pub(super) fn expect_back(&mut self, id: &NodeId) {
         if let Some(contact) = self.contacts.get_mut(&id.name) {
             contact.returns = contact.returns.max(Some(id.incarnation));
         }
     }
 
-    /// Remembers a node that was found behind an alias.
+    /// Remembers a node that was discovered through an alias.
     fn find(&mut self, now: Millis, member: &Member) {
         self.learn(now, member);
         if let Some(contact) = self.contacts.get_mut(&member.id.name) {
@@ -208,13 +219,14 @@ impl Contacts {
     }
 }
 
-// How names are forgotten.
+// Forgetting names.
 impl Contacts {
     pub(super) fn set_absence(&mut self, absence: Millis) {
         self.absence = Some(absence);
     }
 
-    /// Forgets names that nobody has met, and that no list has any more: somebody has corrected it.
+    /// Forgets the names that nobody has met and that are no longer on any list: an operator has
+    /// corrected the list.
     pub(super) fn forget_unlisted(&mut self, greetings: &Greetings) {
         self.contacts.retain(|name, contact| {
             let is_met = contact.member.id.incarnation != NEVER_MET;
@@ -226,8 +238,9 @@ impl Contacts {
         });
     }
 
-    /// Forgets nodes that are not in the view and cannot be reached: at once those that nobody has met, and after a while those that
-    /// were here. It keeps those that an operator has named. Nodes that begin `by_number` come and go, and wait for no name.
+    /// Forgets unreachable nodes outside the view: at once if nobody has met them, otherwise after
+    /// the absence timeout. Nodes that an operator has named are kept. With `by_number`, nodes are
+    /// ephemeral and no name is waited for.
     pub(super) fn forget_absent(&mut self, facts: &Facts, greetings: &Greetings, by_number: bool) {
         let absence = self.absence.unwrap_or(ABSENCE);
         self.contacts.retain(|name, contact| {
@@ -240,12 +253,12 @@ impl Contacts {
         });
     }
 
-    /// Drops what the files of this machine have said.
+    /// Drops what was read from the membership records on this machine.
     pub(super) fn forget_neighbours(&mut self) {
         self.neighbours.clear();
     }
 
-    /// Records that this life and all before it are gone for good.
+    /// Records that this incarnation and all earlier ones are gone permanently.
     pub(super) fn forget(&mut self, id: &NodeId) {
         let last = self.forgotten.entry(id.name.clone()).or_default();
         *last = id.incarnation.max(*last);
@@ -256,7 +269,8 @@ impl Contacts {
         }
     }
 
-    /// The names that nobody has met, and that stand for the address of that life: a list may call a node by another host.
+    /// The never-met names that have the same address as the given incarnation: a list may refer to
+    /// a node by another host name.
     pub(super) fn other_names_of(&self, life: &NodeId) -> Vec<NodeId> {
         let addr = self.contacts.get(&life.name).map(|it| &it.member.addr);
         let same = self
@@ -266,7 +280,8 @@ impl Contacts {
         ids.filter(|id| id.incarnation == NEVER_MET).collect()
     }
 
-    /// Drops the name of a node of another cluster, unless an operator or this node's own cluster has named it.
+    /// Drops the name of a node of another cluster, unless an operator listed it or it was in this
+    /// node's last view.
     pub(super) fn drop_hearsay(&mut self, name: &NodeName) {
         let is_hearsay = |contact: &Contact| !contact.listed && !self.fellows.contains(name);
         if self.contacts.get(name).is_some_and(is_hearsay) {
@@ -274,7 +289,7 @@ impl Contacts {
         }
     }
 
-    /// Forgets a node that has said itself that it will not come back.
+    /// Forgets a node that has announced that it will not return.
     pub(super) fn part_with(&mut self, id: &NodeId) {
         self.contacts.remove(&id.name);
         self.forget(id);
@@ -285,24 +300,25 @@ impl Contacts {
         self.contacts.remove(name);
     }
 
-    /// Keeps the names for the next life of this node, which has no links yet.
+    /// Carries the names over to this node's next incarnation, which has no links yet.
     pub(super) fn into_next_life(mut self, now: Millis) -> Self {
         for contact in self.contacts.values_mut() {
             (contact.since, contact.next) = (now, now);
-            // The next life may be in another cluster, which expects nobody.
+            // The next incarnation may join another cluster, which expects none of these nodes
+            // back.
             contact.returns = None;
         }
         self
     }
 }
 
-// How names are dialled.
+// Dialling and reconnecting.
 impl Contacts {
-    /// Dials the nodes that are out of reach, each after a longer and longer pause.
+    /// Dials the unreachable nodes, with exponential backoff.
     pub(super) fn dial(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         let (now, heartbeat) = (facts.now, facts.timings().heartbeat);
         let longest = facts.heartbeats(PAUSE_HEARTBEATS);
-        // Forgotten nodes are dialled as well: they may come back, though nobody waits for them.
+        // Forgotten nodes are dialled too: they may return, although nobody waits for them.
         for (name, contact) in &mut self.contacts {
             let is_stopped = self.neighbours.get(name) == Some(&false);
             let is_member = facts.view.named(name).is_some();
@@ -315,7 +331,8 @@ impl Contacts {
         }
     }
 
-    /// Looks up the aliases again while this node is in no cluster: further nodes of a service may have started since.
+    /// Resolves the aliases again while this node is in no cluster, since more nodes of a service
+    /// may have started.
     pub(super) fn dial_aliases(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         if facts.role == Role::Member {
             return;
@@ -342,7 +359,7 @@ impl Contacts {
     }
 }
 
-// What other rules ask.
+// Queries for the other rules.
 impl Contacts {
     pub(super) fn latest(&self) -> Option<Mark> {
         self.latest
@@ -352,18 +369,18 @@ impl Contacts {
         &self.fellows
     }
 
-    /// All nodes, in their last known lives.
+    /// All known nodes, each in its last known incarnation.
     pub(super) fn known(&self) -> impl Iterator<Item = &Member> {
         self.contacts.values().map(|contact| &contact.member)
     }
 
-    /// The last life of each name that is gone for good.
+    /// The last incarnation of each name that is gone permanently.
     pub(super) fn forgotten(&self) -> impl Iterator<Item = NodeId> {
         let lives = self.forgotten.clone().into_iter();
         lives.map(|(name, incarnation)| NodeId { name, incarnation })
     }
 
-    /// The names that an operator has given to this node, without those that are gone for good.
+    /// The names that an operator has given to this node, except those that are gone permanently.
     pub(super) fn listed(&self, me: &NodeName) -> impl Iterator<Item = &NodeName> {
         let contacts = self.contacts.iter();
         let listed = contacts.filter(|(_, contact)| contact.listed);
@@ -371,7 +388,8 @@ impl Contacts {
         names.filter(move |name| **name != *me && !self.is_forgotten(name))
     }
 
-    /// The names behind which further nodes of this cluster should be: those of services, else the listed nodes that are not linked.
+    /// Where more nodes of this cluster are expected: the service aliases, and the listed nodes
+    /// that are not linked.
     pub(super) fn sources(&self, facts: &Facts) -> Vec<NodeName> {
         let aliases = self.aliases.keys();
         let listed = self.contacts.iter();
@@ -382,35 +400,36 @@ impl Contacts {
         aliases.chain(others).cloned().collect()
     }
 
-    /// The former members that have not left for good.
+    /// The former members that have not left permanently.
     pub(super) fn expected_back(&self) -> impl Iterator<Item = &NodeName> {
         let returns = |contact: &Contact| contact.over.is_some() && contact.returns == contact.over;
         let expected = self.contacts.iter().filter(move |(_, it)| returns(it));
         expected.map(|(name, _)| name)
     }
 
-    /// The last known life of that name.
+    /// The last known incarnation of `name`.
     pub(super) fn last_life(&self, name: &NodeName) -> Option<&NodeId> {
         self.contacts.get(name).map(|contact| &contact.member.id)
     }
 
-    /// The latest life of that name that has ceased to be a member.
+    /// The latest incarnation of `name` that is no longer a member.
     pub(super) fn last_over(&self, name: &NodeName) -> Option<u64> {
         self.contacts.get(name)?.over
     }
 
-    /// Whether that name has a file on this machine.
+    /// Whether `name` has a membership record on this machine.
     pub(super) fn is_neighbour(&self, name: &NodeName) -> bool {
         self.neighbours.contains_key(name)
     }
 
-    /// Whether nobody needs to ask that name: it is gone for good, or it belongs to this machine and does not run.
+    /// Whether bootstrap need not ask `name`: it is gone permanently, or it belongs to this machine
+    /// and is not running.
     pub(super) fn is_excused(&self, name: &NodeName) -> bool {
         self.is_forgotten(name) || self.neighbours.get(name) == Some(&false)
     }
 
-    /// Whether that name is linked, or need not be: nobody listened there when it was last dialled, or nobody needs to ask
-    /// it.
+    /// Whether `name` is linked or need not be: its last connection attempt was refused, or it is
+    /// excused.
     pub(super) fn was_called(&self, name: &NodeName, greetings: &Greetings) -> bool {
         let contact = self.contacts.get(name);
         let linked = greetings.has_name(name);

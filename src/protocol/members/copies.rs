@@ -1,8 +1,10 @@
-//! Whether something may be lost with the members that vanished, as far as this node knows.
+//! Tracks whether every actor still has a replica after members have vanished, as far as this node
+//! knows.
 //!
 //! Rule: **Copies left** (views).
 //!
-//! [`Copies`] owns who had copies at the last complete barrier, who vanished since, and the rankings since. It reads only views.
+//! [`Copies`] owns the members that held copies at the last complete barrier, and the vanished
+//! members and rankings since then. It reads only views.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +13,21 @@ use crate::protocol::site::{self, Site};
 use crate::protocol::types::{Epoch, Member, NodeId};
 use crate::protocol::view::{Restored, View};
 
-/// Members, and where each of them ran.
+/// Members, each with its site.
 type Sites = BTreeMap<NodeId, Option<Site>>;
 
-/// Who had copies, and who of them vanished.
+/// The members that held copies, and which of them have vanished.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Copies {
-    /// The members that had all copies at the last complete barrier that this node knows of.
+    /// The members that held all copies at the last complete barrier that this node knows of.
     holders: Sites,
-    /// The members that vanished since, without having handed over.
+    /// The members that have vanished since then without handing over.
     vanished: Sites,
     /// None unless this node has installed every view since that barrier, and these views track losses.
     history: Option<History>,
 }
 
-/// The views since a complete barrier.
+/// The rankings of the views since a complete barrier.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct History {
     first: Epoch,
@@ -34,7 +36,7 @@ struct History {
 }
 
 impl Copies {
-    /// All copies of that view are in place.
+    /// Records that all copies of `view` are in place.
     pub(super) fn complete(&mut self, view: &View) {
         self.vanished.clear();
         self.history = view.tracks_losses().then(|| History {
@@ -46,21 +48,23 @@ impl Copies {
         self.doubt(view);
     }
 
-    /// This node has joined the other members of that view. Nodes join one at a time, when all copies are in place. So the others have
-    /// their copies, unless the view names vanished members whose copies they have not replaced yet.
+    /// Records that this node has joined the other members of `view`. Nodes join one at a time,
+    /// when all copies are in place. So the others have their copies, unless the view lists
+    /// vanished members whose copies are not repaired yet.
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
         self.history = None;
-        // By which rule their copies were placed, this node does not know.
+        // This node does not know which placement rule placed their copies.
         self.holders = others.map(|member| (member.id.clone(), None)).collect();
         self.vanished = view.vanished().iter().cloned().collect();
     }
 
-    /// That view goes on from the folders. Some servers have fewer copies if members are missing. A loss has been told once.
+    /// Records that `view` was restored from the stores. If members are missing, some actors have
+    /// fewer copies. Any loss has been reported already.
     pub(super) fn restore(&mut self, view: &View, restored: &Restored) {
         let holders = view.ids().filter(|id| restored.holders.contains(id));
         self.history = None;
-        // By which rule the copies were placed, this node does not know.
+        // This node does not know which placement rule placed the copies.
         self.holders = holders.map(|id| (id.clone(), None)).collect();
         self.vanished = restored
             .missing
@@ -69,14 +73,16 @@ impl Copies {
             .collect();
     }
 
-    /// Copies keep apart only while all members say where they run: see `placement.rs`.
+    /// Discards the holders' sites unless all members report a site: only then does placement
+    /// spread copies across sites. See `placement.rs`.
     fn doubt(&mut self, view: &View) {
         if view.members.iter().any(|member| member.site.is_none()) {
             self.holders.values_mut().for_each(|site| *site = None);
         }
     }
 
-    /// Those in `vanished` are not in the next `view` any more. Members that left without a loss had handed over to those that stay.
+    /// Records that the members in `vanished` are missing from the next `view`. Members that left
+    /// gracefully had handed over to those that stay.
     pub(super) fn vanish(&mut self, vanished: &[Member], view: &View) {
         self.vanished.append(&mut sites(vanished.iter()));
         let gone = &self.vanished;
@@ -98,7 +104,8 @@ impl Copies {
         Some((history.first, &history.rankings))
     }
 
-    /// Whether each server has a copy left, if it had `backups` of them. Those that are leaving in `view` have no new ones.
+    /// Whether every actor still has a copy, given that it had `backups` backups. Members that are
+    /// leaving in `view` have no new copies.
     pub(super) fn stand(&self, backups: usize, view: &View) -> bool {
         let few = self.vanished.len() <= backups;
         let has_vanished = |id: &NodeId| self.vanished.contains_key(id);
@@ -119,12 +126,12 @@ impl Copies {
         few && !all || machines().unwrap_or(false)
     }
 
-    /// Whether at least as many members have vanished as `view` has left.
+    /// Whether at least as many members have vanished as remain in `view`.
     pub(super) fn outnumber(&self, view: &View) -> bool {
         self.vanished.len() >= view.members.len()
     }
 
-    /// Who vanished.
+    /// The vanished members.
     pub(super) fn vanished(&self) -> impl Iterator<Item = &NodeId> {
         self.vanished.keys()
     }
@@ -146,7 +153,8 @@ mod tests {
     use super::*;
     use crate::protocol::types::ClusterId;
 
-    /// A member for each of these, on the machine with that number; 0: it does not say where it runs.
+    /// A view with one member on each of these numbered machines. 0 means that the member reports
+    /// no site.
     fn view(machines: &[u64]) -> View {
         let member = |(at, machine): (usize, &u64)| Member {
             site: (*machine > 0).then_some(Site {
@@ -162,8 +170,8 @@ mod tests {
         }
     }
 
-    /// Whether nothing is lost with the first two members, if these views came one after the other. Only of the first one, all copies are
-    /// in place.
+    /// Whether all actors survive the loss of the first two members after this sequence of views.
+    /// Only the first view has all its copies in place.
     fn stands(views: &[&[u64]]) -> bool {
         let mut copies = Copies::default();
         copies.complete(&view(views[0]));

@@ -1,10 +1,12 @@
-//! Keeps the lives that are certainly over. They never vote again, and no vote waits for their leases.
+//! The incarnations that have certainly ended. They never vote again, and no vote waits for their
+//! leases.
 //!
 //! Rule: **Known dead** (views).
 //!
-//! Silence and broken links prove no death. A member is known dead if a later life answers at its address, it said farewell, its
-//! guardian witnessed its end, an operator vouches for its end (`forget.rs`), it has lost the lock on its file (`files.rs`), or
-//! another member knows one of these things.
+//! Silence and broken links do not prove a death. A member is known dead if a later incarnation
+//! answers at its address, it has sent a farewell, its guardian has witnessed its end, an operator
+//! vouches for its end (`forget.rs`), it has lost the lock on its membership record (`files.rs`),
+//! or another member knows one of these things.
 //!
 //! [`Dead`] owns the list. It reads the view and the links.
 
@@ -12,7 +14,8 @@ use super::links::Links;
 use crate::protocol::types::{Member, NodeId};
 use crate::protocol::view::View;
 
-/// At this limit, the node forgets the death that it learnt first, but never that of a member of the view.
+/// The most deaths that a node remembers. Beyond that, it evicts the oldest entry that is not a
+/// member of the view.
 pub(super) const DEAD_MAX: usize = 256;
 
 /// The dead, in the order in which this node learnt of them.
@@ -20,7 +23,8 @@ pub(super) const DEAD_MAX: usize = 256;
 pub(super) struct Dead(Vec<NodeId>);
 
 impl Dead {
-    /// Records a death, and returns whether it is news. The node `me` does not believe in its own death.
+    /// Records a death, and returns whether it is new. The node `me` ignores reports of its own
+    /// death.
     pub(super) fn add(&mut self, id: NodeId, me: &NodeId, view: &View) -> bool {
         if id == *me || self.contains(&id) {
             return false;
@@ -42,8 +46,9 @@ impl Dead {
         &self.0
     }
 
-    /// The members of which a later life is linked, and whose death is not proven yet. The later life may claim any address, so
-    /// this node has to ask who answers at the member's address.
+    /// The members that are not yet proven dead although a later incarnation is linked. The later
+    /// incarnation may claim any address, so this node has to check who answers at the member's
+    /// address.
     pub(super) fn unproven(&self, view: &View, links: &Links) -> Vec<Member> {
         let is_replaced = |member: &&Member| {
             let mut lives = links.lives_of(&member.id.name);
@@ -53,7 +58,8 @@ impl Dead {
     }
 }
 
-/// The member whose process is gone, since `peer`, a later life of its name, has answered at its address.
+/// The member whose process is gone because `peer`, a later incarnation of its name, has answered
+/// at its address.
 pub(super) fn replaced_by(peer: &NodeId, view: &View) -> Option<NodeId> {
     let old = &view.named(&peer.name)?.id;
     (old < peer).then(|| old.clone())

@@ -1,6 +1,6 @@
-//! The pseudo-random numbers of one life of a node (splitmix64).
+//! The seeded RNG of one incarnation (splitmix64), for jitter and random ids.
 
-/// A sequence of numbers that depends on its seed alone.
+/// A deterministic pseudo-random number generator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Dice {
     seed: u64,
@@ -12,12 +12,12 @@ impl Dice {
         Self { seed, state: seed }
     }
 
-    /// A number that differs from node to node, and stays the same during a life.
+    /// A number that differs between nodes, and is constant within an incarnation.
     pub(super) fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// The seed of dice that continue this sequence.
+    /// The seed of an RNG that continues this sequence.
     pub(super) fn next_seed(&self) -> u64 {
         self.state
     }

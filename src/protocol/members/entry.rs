@@ -1,24 +1,26 @@
-//! How a node enters a cluster: it follows a member, or a leader that founds one, and starts over if that fails.
+//! The joiner's side of a join: a node follows a member, or a leader that bootstraps a cluster, and
+//! starts over if that fails. Evicted nodes rejoin with exponential backoff.
 //!
 //! ```text
 //!   start
-//!     │
-//!     ▼      Join to a member, or to a leader that invites        ViewIs
-//!   looks ────────────────────────────────────────────▶ follows ────────▶ member ──▶ next view, by majority
-//!     │ ▲ ▲                                                │                │  │
-//!     │ │ └────────────── leader lost: next life ──────────┘                │  │ no majority, all others known dead
-//!     │ └──────────────── voted out, and confirmed: next life ──────────────┘  ▼
-//!     │ everybody follows                                          everybody follows: goes on, and tells of the loss
-//!     └──────────────────▶ member of a new cluster
+//!     │   Join to a member, or to
+//!     ▼   a leader that invites              ViewIs
+//!  looking ─────────────────────▶ following ────────▶ member ──▶ next view, by majority
+//!   │ ▲ ▲                             │                │  │
+//!   │ │ └─ leader lost: ──────────────┘                │  │ no majority, all
+//!   │ │    new incarnation                             │  │ others known dead
+//!   │ └─── eviction confirmed: new incarnation ────────┘  ▼
+//!   │ all known nodes follow                  all known nodes follow:
+//!   └─────▶ member of a new cluster           continues, and reports the loss
 //! ```
 //!
-//! Each life asks only one node to admit it. That node may admit it and die before it can say so; nobody can then mistake
-//! the next life for the admitted one.
+//! Each incarnation asks only one node to admit it. That node may admit it and die before
+//! announcing the view. Nobody can then mistake the next incarnation for the admitted one.
 //!
-//! Rule: **One leader per life** (founding).
+//! Rule: **Join** (bootstrap).
 //!
-//! [`Entry`] owns the times for which a node waits on its way in. It reads what [`Clusters`] reads, and returns decisions: the machine
-//! changes the role, and begins the next life.
+//! [`Entry`] owns the timeouts of a joining node. It reads what [`Clusters`] reads, and returns
+//! decisions: the machine changes the role, and begins the next incarnation.
 
 use std::cmp::Reverse;
 
@@ -34,42 +36,43 @@ use crate::protocol::defect::Defect;
 use crate::protocol::types::{Mark, Member, Millis, NodeId};
 use crate::protocol::view::View;
 
-/// After how many heartbeats a follower asks its leader again.
+/// The interval, in heartbeats, at which a follower retransmits its join request.
 pub(super) const JOIN_HEARTBEATS: u64 = 2;
-/// For how many heartbeats a node waits for a lost leader to come back, and for links to the members of a cluster before it
-/// asks to be admitted.
+/// The timeout, in heartbeats, for a lost leader to reconnect, and for links to a cluster's members
+/// before a node asks to join.
 const SHORT_PATIENCE_HEARTBEATS: u64 = 5;
 
-/// A node that was a member for this many heartbeats begins a new streak of evictions.
+/// The rejoin backoff resets once a node has been a member for this many heartbeats.
 const STREAK_HEARTBEATS: u64 = 300;
-/// How often the wait after an eviction doubles at most.
+/// The most times that the rejoin backoff doubles.
 const STREAK_MAX: u32 = 6;
 
-/// What a node that is no member waits for.
+/// The timeouts of a node that is not a member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Entry {
     rejoin: Rejoining,
-    /// When this life first heard of a member.
+    /// When this incarnation first learnt of a member.
     found_member: Option<Millis>,
-    /// Since when the node that this one follows is not linked.
+    /// Since when the link to this node's leader has been down.
     leader_lost: Option<Millis>,
 }
 
-/// How long an evicted node waits before it joins again. A link that stays broken must not move all data back and forth
-/// every few seconds, so each eviction soon after the last doubles the wait.
+/// The exponential backoff before an evicted node rejoins. A link that stays broken must not move
+/// all data back and forth every few seconds (flapping), so each eviction soon after the last one
+/// doubles the wait.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Rejoining {
-    /// Evictions in a row.
+    /// The number of consecutive evictions.
     streak: u32,
-    /// When it may ask to be admitted although not all members are linked.
+    /// When the node may ask to join even if not all members are linked.
     at: Millis,
-    /// When it may ask again after a refusal.
+    /// When the node may retry after a refusal.
     refused_until: Millis,
 }
 
 impl Entry {
-    /// Chooses the node to follow: a member of a cluster or, if there is none, the leader that invites this node. While any linked
-    /// node is a member, no cluster is founded.
+    /// Chooses the node to follow: a member of a cluster or, if there is none, the leader that
+    /// invites this node. No cluster is bootstrapped while any linked node is a member.
     #[must_use]
     pub(super) fn choose_leader(&mut self, clusters: Clusters) -> Option<NodeId> {
         let facts = clusters.facts;
@@ -84,7 +87,7 @@ impl Entry {
         Some(leader.clone())
     }
 
-    /// Whether this node's leader will not admit it any more.
+    /// Whether this node's leader can no longer be expected to admit it.
     pub(super) fn is_hopeless(
         &self,
         facts: &Facts,
@@ -116,22 +119,24 @@ impl Entry {
 
     pub(super) fn on_link_down(&mut self, facts: &Facts, peer: &NodeId, refused: bool) {
         if facts.follows(peer) {
-            // A refused connection means that the leader's process is gone: nobody waits for it.
+            // A refused connection means that the leader's process is gone, so the timeout expires
+            // at once.
             self.leader_lost = Some(if refused { Millis(0) } else { facts.now });
         }
     }
 
-    /// Ends the waits after an eviction or a refusal, since an operator has said `connect`.
+    /// Cancels the backoff after an eviction or a refusal, because an operator has run `connect`.
     pub(super) fn on_connect(&mut self, now: Millis) {
         (self.rejoin.at, self.rejoin.refused_until) = (now, now);
     }
 
-    /// Waits before this node asks again. Its name stays in use until an operator restarts one of the two nodes.
+    /// Backs off before the next join request. The name stays in use until an operator restarts one
+    /// of the two nodes.
     pub(super) fn on_name_in_use(&mut self, facts: &Facts) {
         self.rejoin.refused_until = facts.now + facts.heartbeats(PATIENCE_HEARTBEATS);
     }
 
-    /// Sets how long the next life waits, since this one was evicted.
+    /// Sets the rejoin backoff for the next incarnation, after this one was evicted.
     pub(super) fn on_evicted(&mut self, facts: &Facts) {
         let streak = match facts.now - facts.joined < facts.heartbeats(STREAK_HEARTBEATS) {
             true => (self.rejoin.streak + 1).min(STREAK_MAX),
@@ -145,7 +150,7 @@ impl Entry {
         };
     }
 
-    /// Keeps the waits after an eviction or a refusal for the next life of this node.
+    /// Carries the backoff after an eviction or a refusal over to the next incarnation.
     pub(super) fn next_life(&self) -> Self {
         Self {
             rejoin: self.rejoin,
@@ -153,13 +158,14 @@ impl Entry {
         }
     }
 
-    /// Whether this node has waited for long enough to ask a member of `view`. The first call starts the wait.
+    /// Whether this node has waited long enough to ask a member of `view` for admission. The first
+    /// call starts the wait.
     fn has_waited_for(&mut self, view: &View, clusters: Clusters) -> bool {
         let facts = clusters.facts;
         let waited = facts.now - *self.found_member.get_or_insert(facts.now);
         let names = || view.ids().map(|id| &id.name);
         let others = || names().filter(|name| **name != facts.me.id.name);
-        // If all members are linked, no broken link would have this node voted out again.
+        // If all members are linked, no broken link can get this node evicted again.
         let may_return =
             facts.now >= self.rejoin.at || others().all(|name| facts.links.has_name(name));
         let is_best = waited >= facts.heartbeats(PATIENCE_HEARTBEATS)
@@ -180,13 +186,13 @@ pub(super) fn join(facts: &Facts, leader: &NodeId) -> Effect {
     send(leader, join)
 }
 
-/// Whether this life ends because a peer knows the incarnation `known` of its name. Only a node that is no member gives way, since
-/// it has nothing to lose.
+/// Whether this incarnation must end because a peer knows the incarnation `known` of its name. Only
+/// a non-member gives way, since it has no data to lose.
 pub(super) fn is_stale(facts: &Facts, known: u64) -> bool {
     facts.role != Role::Member && (facts.me.id.incarnation..INCARNATION_MAX).contains(&known)
 }
 
-/// This node in its next life, whose incarnation is also above `known`.
+/// This node's next incarnation, which is also greater than `known`.
 pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
     let mut me = facts.me.clone();
     if !facts.planted.has(Defect::Readmit) {
@@ -195,7 +201,8 @@ pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
     me
 }
 
-/// The last view of the cluster that a founder continues: its own, or else the latest that a follower remembers.
+/// The last view of the cluster that a bootstrapping leader continues: its own, or else the latest
+/// that a follower remembers.
 pub(super) fn former_cluster(
     facts: &Facts,
     contacts: &Contacts,
@@ -207,7 +214,8 @@ pub(super) fn former_cluster(
     contacts.latest().or_else(|| theirs.max())
 }
 
-/// The view of a founder alone. It continues the epochs of the `former` cluster, so that nodes with an older view give way.
+/// The initial view, with only the leader in it. It continues the epochs of the `former` cluster,
+/// so that nodes with an older view give way.
 pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice) -> View {
     let mut view = facts.view.clone();
     if let Some(former) = former.filter(|_| !facts.planted.has(Defect::AnotherCluster)) {
@@ -217,7 +225,7 @@ pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice
     view
 }
 
-/// The linked member whose cluster suits this node best, and its view.
+/// The linked member whose cluster is the best match for this node, and its view.
 fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
     let members = clusters.greetings.iter().filter_map(|(id, greeting)| {
         let view = greeting.view.as_ref()?;
@@ -226,7 +234,7 @@ fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
     members.max_by_key(|(id, view)| (clusters.score_of(view), view.mark(), Reverse(*id)))
 }
 
-/// The first leader that invites this node to found a cluster.
+/// The first leader that invites this node to bootstrap a cluster.
 fn inviter(clusters: Clusters<'_>) -> Option<&NodeId> {
     let inviting = clusters.greetings.iter().find(|(id, greeting)| {
         greeting.invites > 0

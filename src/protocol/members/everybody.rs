@@ -1,33 +1,35 @@
-//! Finds out whether all nodes that this one knows by name are there and follow it.
+//! Cluster bootstrap without split brain: determines whether all nodes that this node knows by name
+//! are present and follow it.
 //!
-//! A cluster is founded when everybody is there, and goes on without a majority when everybody is back. A leader asks all
-//! others that it knows by name, twice.
+//! A cluster is bootstrapped when all known nodes are present, and continues without a majority
+//! when all are back. The leader asks every other known node twice.
 //!
 //! ```text
-//!   leader                         each of the others
-//!     │ ◀── Greeting: looks ────────────│   "I am in no cluster"
-//!     │ ─── Greeting: invites 1 ───────▶│
-//!     │ ◀── Greeting: follows, seen 1 ──│   in the same life: it has joined nobody else meanwhile
+//!   leader                        each of the others
+//!     │ ◀── Hello: looking ────────────│   "I am in no cluster"
+//!     │ ─── Hello: invites 1 ─────────▶│
+//!     │ ◀── Hello: following, seen 1 ──│   same incarnation, so it has joined nobody else
 //!     ▼
-//!   founds a cluster, or goes on with what it has
+//!   bootstraps a cluster, or continues with its own data
 //! ```
 //!
-//! One question is not enough. Say c tells a, truthfully, that it is in no cluster, and then joins the cluster of b. Then b
-//! dies, restarts, and tells a that it is in no cluster either. Now a has heard this from both, and would found a second
-//! cluster while c has the data.
+//! One round is not enough. Suppose that c truthfully reports to a that it is in no cluster, and
+//! then joins b's cluster. Then b dies, restarts, and also reports to a that it is in no cluster.
+//! Now a has this answer from both, and would bootstrap a second cluster while c has the data.
 //!
-//! A node that is in another cluster follows nobody. It answers the second question as well, and says that it is still there: see
-//! `foreign`.
+//! A node in another cluster does not follow the leader. It still answers the second round, to
+//! confirm that it remains there: see `foreign`.
 //!
-//! # Nodes that begin by number
+//! # Bootstrap by node count
 //!
-//! The nodes of a service come and go under new names, so nobody can wait for each of them by name. Such nodes are told how many of them
-//! begin a cluster. A leader founds one when that many are there and follow it, and asks no name that it is not linked with. If this is the
-//! number of all nodes that there can be at a time, nobody is left who could have an earlier cluster.
+//! The nodes of a service come and go under new names, so nobody can wait for each of them by name.
+//! Such nodes are configured with the number of nodes that bootstrap a cluster. A leader bootstraps
+//! when that many are present and follow it, and asks only linked nodes. If this number is the most
+//! nodes that can exist at a time, no node is left that could hold an earlier cluster.
 //!
 //! # State
 //!
-//! Rule: **Everybody follows** (founding).
+//! Rule: **Bootstrap** (bootstrap).
 //!
 //! [`RollCall`] owns the invitation. [`Everybody`] lists what the rule reads.
 
@@ -42,25 +44,25 @@ use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// For how many heartbeats a node that starts listens for others before it founds a cluster. A member that knows its name
-/// dials it within that time.
+/// How many heartbeats a starting node listens for others before it bootstraps a cluster. This
+/// exceeds the maximum reconnect backoff, so a member that knows its name dials it in time.
 const LISTEN_HEARTBEATS: u64 = PAUSE_HEARTBEATS + 1;
 
 /// How many nodes a leader needs, and which ones it has invited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct RollCall {
-    /// How many nodes begin a cluster, this one included; 0 if the list of nodes decides that.
+    /// How many nodes bootstrap a cluster, including this one; 0 if the list of nodes decides.
     begin_with: usize,
     invitation: Option<Invitation>,
-    /// How many invitations this life has made.
+    /// How many invitations this incarnation has issued.
     invitations: u64,
 }
 
-/// The second question of a leader.
+/// The leader's second round.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Invitation {
     number: u64,
-    /// The lives that answered the first question.
+    /// The incarnations that answered the first round.
     asked: Vec<NodeId>,
 }
 
@@ -81,17 +83,18 @@ impl RollCall {
         self.begin_with
     }
 
-    /// Whether a number of nodes begins a cluster, whatever their names are.
+    /// Whether bootstrap waits for a number of nodes, whatever their names.
     pub(super) fn is_by_number(&self) -> bool {
         self.begin_with > 0
     }
 
-    /// The number of the invitation that stands.
+    /// The number of the current invitation.
     pub(super) fn number(&self) -> Option<u64> {
         self.invitation.as_ref().map(|invitation| invitation.number)
     }
 
-    /// Invites the lives of [`Everybody::to_invite`], unless exactly these are invited already. `None` withdraws the invitation.
+    /// Invites the incarnations from [`Everybody::to_invite`], unless exactly those are invited
+    /// already. `None` withdraws the invitation.
     pub(super) fn invite(&mut self, asked: Option<Vec<NodeId>>, planted: Planted) {
         let Some(asked) = asked else {
             self.invitation = None;
@@ -110,7 +113,7 @@ impl RollCall {
     }
 }
 
-/// Tells whom this node has to ask, who is missing, and whether all follow.
+/// Computes whom this node has to ask, who is missing, and whether all follow.
 pub(super) struct Everybody<'a> {
     pub(super) roll_call: &'a RollCall,
     pub(super) facts: &'a Facts,
@@ -120,8 +123,9 @@ pub(super) struct Everybody<'a> {
 }
 
 impl Everybody<'_> {
-    /// Whether this node may found a cluster, or go on with its own, once everybody follows it. Of the nodes that look for
-    /// a cluster, the first by name leads; in a cluster without a majority, each survivor does.
+    /// Whether this node may bootstrap a cluster, or continue its own, once all known nodes follow
+    /// it. Among nodes that look for a cluster, the lowest name leads. In a cluster without a
+    /// majority, every survivor leads.
     pub(super) fn is_led_by_me(&self) -> bool {
         match self.facts.role {
             Role::Looks => self.to_ask().all(|name| self.facts.me.id.name < *name),
@@ -130,12 +134,13 @@ impl Everybody<'_> {
         }
     }
 
-    /// The lives to invite, if this node leads and everybody has said that it can follow.
+    /// The incarnations to invite, if this node leads and all known nodes have reported that they
+    /// can follow.
     pub(super) fn to_invite(&self) -> Option<Vec<NodeId>> {
         self.is_led_by_me().then(|| self.everybody_there())?
     }
 
-    /// Whether everybody follows this node, each in the life that was invited.
+    /// Whether all invited nodes follow this node, each in the incarnation that was invited.
     pub(super) fn follows(&self) -> bool {
         let Some(invitation) = &self.roll_call.invitation else {
             return false;
@@ -143,8 +148,8 @@ impl Everybody<'_> {
         invitation.asked.iter().all(|id| self.has_answered(id))
     }
 
-    /// The names that must follow this node before it founds a cluster or goes on: all but voting members, excused ones, and
-    /// nodes that are in another cluster now.
+    /// The names that must follow this node before it bootstraps or continues a cluster: all except
+    /// voting members, excused nodes, and nodes that are now in another cluster.
     pub(super) fn to_ask(&self) -> impl Iterator<Item = &NodeName> {
         let votes = |name: &NodeName| {
             let member = self.facts.view.named(name);
@@ -159,7 +164,7 @@ impl Everybody<'_> {
         })
     }
 
-    /// How many nodes are missing until as many are there as begin a cluster. None are if the list decides that.
+    /// How many more nodes are needed to reach the bootstrap count. Zero if the list decides.
     pub(super) fn too_few(&self) -> usize {
         if self.facts.role != Role::Looks || self.facts.planted.has(Defect::FewBegin) {
             return 0;
@@ -170,7 +175,8 @@ impl Everybody<'_> {
         self.roll_call.begin_with.saturating_sub(names.len() + 1)
     }
 
-    /// The names that this node waits for. If this node does not lead, any greeting from a name ends the wait for it.
+    /// The names that this node waits for. If this node does not lead, any hello from a name ends
+    /// the wait for it.
     pub(super) fn missing(&self) -> Vec<NodeName> {
         if let Some(invitation) = &self.roll_call.invitation {
             let silent = invitation.asked.iter().filter(|id| !self.has_answered(id));
@@ -193,7 +199,8 @@ impl Everybody<'_> {
         }
     }
 
-    /// Whether members had time to dial this node. There is no need to wait if the files of this machine have all names.
+    /// Whether members have had time to dial this node. No wait is needed if all names have
+    /// membership records on this machine.
     pub(super) fn has_listened(&self) -> bool {
         let listened =
             self.facts.now - self.facts.joined >= self.facts.heartbeats(LISTEN_HEARTBEATS);
@@ -201,7 +208,8 @@ impl Everybody<'_> {
         listened || !self.roll_call.is_by_number() && self.to_ask().all(has_file)
     }
 
-    /// The present lives of all names that this node has to ask; `None` if one is missing or cannot follow it.
+    /// The current incarnations of all names that this node has to ask; `None` if one is missing or
+    /// cannot follow.
     fn everybody_there(&self) -> Option<Vec<NodeId>> {
         let there = |name: &NodeName| {
             let mut greetings = self.greetings.of_name(name).rev();
@@ -216,7 +224,8 @@ impl Everybody<'_> {
         (complete || most).then(|| there.into_iter().chain(elsewhere).collect())
     }
 
-    /// Whether that life has answered the invitation: it follows this node, or is still in another cluster.
+    /// Whether `id` has answered the invitation: it follows this node, or is still in another
+    /// cluster.
     fn has_answered(&self, id: &NodeId) -> bool {
         let greeting = self.greetings.of(id);
         greeting.is_some_and(|greeting| self.is_answer(id, greeting))
@@ -237,7 +246,8 @@ impl Everybody<'_> {
                     && (follows || self.facts.planted.has(Defect::GreetingIsEnough)))
     }
 
-    /// Whether the sender can follow this node: it is no member, and follows nobody outside of this view.
+    /// Whether the sender can follow this node: it is not a member, and follows no node outside
+    /// this view.
     fn can_follow(&self, greeting: &Greeting) -> bool {
         match &greeting.role {
             Role::Looks => true,
@@ -246,14 +256,14 @@ impl Everybody<'_> {
         }
     }
 
-    /// Whether that node is another member of this node's view, and not known dead.
+    /// Whether `id` is another member of this node's view, and not known dead.
     fn is_fellow(&self, id: &NodeId) -> bool {
         self.facts.role == Role::Member
             && self.facts.view.contains(id)
             && !self.facts.dead.contains(id)
     }
 
-    /// Whether a life of that name is linked that is not known to be over.
+    /// Whether an incarnation of `name` is linked and not known dead.
     fn is_there(&self, name: &NodeName) -> bool {
         let mut lives = self.facts.links.lives_of(name);
         lives.any(|id| !self.facts.dead.contains(id))

@@ -1,6 +1,8 @@
-//! The facts that every rule may read and no rule may change: who this node is, the time, its view, its links and the dead.
+//! The shared state that every membership rule may read and none may change: this node's identity,
+//! the time, its view, its links and the known dead.
 //!
-//! The machine owns the only [`Facts`], and lends them to the rules as `&Facts`. A rule that wants a fact changed returns a decision.
+//! The machine owns the only [`Facts`], and lends it to the rules as `&Facts`. A rule that needs a
+//! fact changed returns a decision.
 
 use super::dead::Dead;
 use super::interface::{Effect, send};
@@ -12,13 +14,14 @@ use crate::protocol::defect::Planted;
 use crate::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId};
 use crate::protocol::view::View;
 
-/// For how many heartbeats a command waits for its result, and a refused node waits before it asks again.
+/// The timeout of an operator's command, and the backoff of a refused joiner, in heartbeats.
 pub(super) const PATIENCE_HEARTBEATS: u64 = 25;
 
-/// For how many heartbeats a view without memory for its copies lasts at least. Meanwhile the last newcomer takes what it can.
+/// The minimum duration, in heartbeats, of a view that lacks memory for its copies. Meanwhile the
+/// last newcomer takes as many copies as it can.
 const DEGRADED_HEARTBEATS: u64 = 15;
 
-/// Where one life of a node stands.
+/// The shared state of one incarnation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Facts {
     pub(super) me: Member,
@@ -32,18 +35,19 @@ pub(super) struct Facts {
     pub(super) synced: bool,
     /// Whether a member has refused copies in this view, for lack of memory.
     pub(super) is_degraded: bool,
-    /// When this node started, or became a member of this line of views.
+    /// When this node started, or became a member of this cluster.
     pub(super) joined: Millis,
     pub(super) terms: InForce,
     pub(super) links: Links,
     pub(super) dead: Dead,
-    /// The cluster of which this node's folder has records. The node must not give them up for another cluster.
+    /// The cluster whose records are in this node's store. The node must not discard them for
+    /// another cluster.
     pub(super) has_records_of: Option<ClusterId>,
     pub(super) planted: Planted,
 }
 
 impl Facts {
-    /// The facts of a node that starts, alone.
+    /// The facts of a node at startup, in a view of its own.
     pub(super) fn new(me: Member, cluster: ClusterId, timings: Timings) -> Self {
         Self {
             now: Millis(0),
@@ -62,7 +66,8 @@ impl Facts {
         }
     }
 
-    /// Moves the clock. Returns the step if it is so long that this process must have paused.
+    /// Advances the clock. Returns the elapsed time if it is so long that this process must have
+    /// been paused.
     pub(super) fn advance(&mut self, now: Millis) -> Option<Millis> {
         if self.now == Millis(0) {
             self.joined = now;
@@ -72,7 +77,8 @@ impl Facts {
         (step > self.heartbeats(2)).then_some(step)
     }
 
-    /// Makes this node a member of `view`. `same_line`: whether that view follows the installed one.
+    /// Makes this node a member of `view`. `same_line`: whether `view` belongs to the same cluster
+    /// as the installed one.
     pub(super) fn install(&mut self, view: View, same_line: bool) {
         self.terms
             .install(&view, same_line, self.me.terms, self.planted);
@@ -91,7 +97,7 @@ impl Facts {
         self.terms.on_synced(&self.view);
     }
 
-    /// Whether the copies lack memory that only a newcomer can bring.
+    /// Whether repair needs memory that only a newcomer can provide.
     pub(super) fn needs_room(&self) -> bool {
         let has_lasted = self.now - self.installed >= self.heartbeats(DEGRADED_HEARTBEATS);
         self.is_degraded && !self.synced && has_lasted && self.view.shares_load()
@@ -102,7 +108,7 @@ impl Facts {
         self.terms.timings()
     }
 
-    /// How long that many heartbeats take.
+    /// The duration of `count` heartbeats.
     pub(super) fn heartbeats(&self, count: u64) -> Millis {
         Millis(self.timings().heartbeat.0.saturating_mul(count))
     }
@@ -117,13 +123,14 @@ impl Facts {
         self.view.ids().filter(|id| !self.dead.contains(id))
     }
 
-    /// Whether these members can decide the next view.
+    /// Whether `votes` are a quorum for the next view.
     pub(super) fn is_quorum<'a>(&self, votes: impl Iterator<Item = &'a NodeId>) -> bool {
         let ids: Vec<NodeId> = self.view.ids().cloned().collect();
         agreement::is_quorum(&self.me.id, &ids, votes, self.dead.ids(), self.planted)
     }
 
-    /// Shows this node's view to a peer that asked for it in the epoch `asked`, or to one that did not ask.
+    /// Sends this node's view to a peer. `asked` is the epoch in which the peer requested it, or 0
+    /// if it did not.
     pub(super) fn view_is(&self, to: &NodeId, asked: Epoch) -> Effect {
         let view = self.view.clone();
         send(to, Msg::ViewIs { view, asked })

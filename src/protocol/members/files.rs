@@ -1,11 +1,12 @@
-//! Decides what a node writes into its file for its next process, and what it concludes from the other files of its machine.
+//! The membership record: the file that a node persists for its next process. Decides what goes
+//! into it, and what the records of other nodes on the same machine prove.
 //!
-//! Rule: **Files** (founding).
+//! Rule: **Membership record** (bootstrap).
 //!
-//! Before a node tells others whom it follows or which view it is in, it writes this down. A node waits for no process of its own
-//! machine that does not run, and asks all that run and were in its cluster.
+//! A node persists whom it follows and which view it is in before it announces either. It waits for
+//! no stopped node on its own machine, and asks all running ones that were in its cluster.
 //!
-//! The rule has no state. It reads the facts, and teaches the contacts.
+//! The rule has no state. It reads the facts, and updates the contacts.
 
 use super::contacts::{Contacts, NEVER_MET};
 use super::facts::Facts;
@@ -14,7 +15,7 @@ use super::messages::Role;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{ClusterId, NodeId};
 
-/// Makes the driver write down what the next process has to know.
+/// Asks the driver to persist the membership record for the next process.
 pub(super) fn remember(facts: &Facts, contacts: &Contacts, out: &mut Vec<Effect>) {
     if facts.planted.has(Defect::FileLater) {
         return;
@@ -24,9 +25,9 @@ pub(super) fn remember(facts: &Facts, contacts: &Contacts, out: &mut Vec<Effect>
         Role::Member => facts.view.members.clone(),
         Role::Looks | Role::Follows(_) => contacts.known().cloned().collect(),
     };
-    // The next process has a list of its own, perhaps a corrected one.
+    // The next process has its own list, which may have been corrected.
     known.retain(|member| member.id.incarnation != NEVER_MET);
-    // The next process takes the nodes that were met for members of its cluster.
+    // The next process treats every node with a real incarnation as a member of its cluster.
     for member in &mut known {
         if latest.is_some() && !contacts.fellows().contains(&member.id.name) {
             member.id.incarnation = NEVER_MET;
@@ -35,8 +36,8 @@ pub(super) fn remember(facts: &Facts, contacts: &Contacts, out: &mut Vec<Effect>
     out.push(Effect::Remember(Memory { latest, known }));
 }
 
-/// Learns what the file of another node of this machine says. `own` is this node's own cluster. Returns the member that the file
-/// proves dead, if any.
+/// Processes the membership record of another node on this machine. `own` is this node's own
+/// cluster. Returns the member that the record proves dead, if any.
 #[must_use]
 pub(super) fn read_neighbour(
     facts: &Facts,
@@ -48,7 +49,8 @@ pub(super) fn read_neighbour(
     if id.name == facts.me.id.name {
         return None;
     }
-    // A file that is older than the last known life proves nothing: the node may live on another machine.
+    // A record older than the last known incarnation proves nothing: the node may now run on
+    // another machine.
     let runs = neighbour.runs || contacts.last_life(&id.name).is_some_and(|last| last > id);
     contacts.learn_neighbour(&id.name, runs);
     let related = own.is_some() && neighbour.cluster == own;
@@ -58,8 +60,8 @@ pub(super) fn read_neighbour(
     } else if asked || contacts.last_life(&id.name).is_some() {
         contacts.learn(facts.now, &neighbour.member);
     }
-    // Only one process at a time can lock the file of a name. So an earlier life has ended, and so has this one if
-    // its file is not locked.
+    // Only one process at a time can lock the record of a name. So an earlier incarnation has
+    // ended, and so has this one if its record is not locked.
     let old = &facts.view.named(&id.name)?.id;
     (old < id || old == id && !runs).then(|| old.clone())
 }

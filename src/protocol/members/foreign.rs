@@ -1,33 +1,42 @@
-//! Tells which cluster a node belongs to, so that two clusters whose nodes have met stay two.
+//! Determines which cluster a node belongs to, so that two clusters never merge by accident when
+//! their nodes meet.
 //!
-//! A node's *own cluster* is the one that it is in, or was in last. Its file names this cluster, and a leave for good empties
-//! the file. Nodes of two clusters can meet at any time: an operator mistypes a name, or a machine moves and an old list still
-//! names it. If such a meeting could change a node's own cluster, every restart would mix the two clusters further. So:
+//! A node's *own cluster* is the one that it is in, or was in last. Its membership record names
+//! this cluster, and a permanent leave clears the record. Nodes of two clusters can meet at any
+//! time: an operator mistypes a name, or a machine moves while an old list still names it. If such
+//! a meeting could change a node's own cluster, every restart would mix the two clusters further.
+//! So:
 //!
-//! - A node takes no names, no epochs and no lead from a [foreign](Clusters::is_foreign) node, which belongs to another cluster.
-//! - A node that looks for its cluster joins another one only if nobody of its own is left: each other member of its last view
-//!   is forgotten, does not run, or is in another cluster itself. So nothing that it could have lost is left behind. A node whose
-//!   folder has records of its cluster joins no other one.
-//! - A node without a cluster of its own joins the cluster that has most of its list. If its list names nobody there, that cluster has
-//!   to want it: an operator has said `connect` there, or the node was a member, and has not left for good.
+//! - A node accepts no names, epochs or invitations from a [foreign](Clusters::is_foreign) node,
+//!   one that belongs to another cluster.
+//! - A node that looks for its cluster joins another one only if no node of its own is left: every
+//!   other member of its last view is forgotten, is not running, or is in another cluster itself.
+//!   So it abandons no data. A node whose store has records of its cluster never joins another one.
+//! - A node without a cluster joins the cluster that contains most of its list. If its list names
+//!   no member, that cluster has to want the node: an operator has run `connect` there, or the node
+//!   is a former member that did not leave permanently.
 //!
-//! # Whoever is elsewhere is asked, but not waited for
+//! # A node in another cluster is asked, but need not follow
 //!
-//! A leader goes on when everybody that it knows by name follows it. A node in another cluster never will, and has nothing of
-//! ours: to come here, it has to begin another life. So it is enough that it is still there, in the same life, when it has seen
-//! the invitation. Its first greeting would not be enough: it could have moved here since, and have the only data.
+//! A leader proceeds when all nodes that it knows by name follow it. A node in another cluster
+//! never will, and holds no data of this cluster: to join it, the node would need a new
+//! incarnation. So it is enough that the node is still in the other cluster, in the same
+//! incarnation, after it has seen the invitation. Its first hello is not enough: it could have
+//! moved to this cluster since, and hold the only copy of the data.
 //!
 //! # Lists that name nodes of several former clusters
 //!
-//! Operators may start nodes of two lost clusters with one list. Two nodes that look for a cluster, and that know *each other* by
-//! name, are not foreign, and tell each other all names. So the leader asks everybody whom any of them knows, as if they had no
-//! cluster. A node of a former cluster follows such a leader only when all that are left of its own look for a cluster as well.
+//! Operators may start the nodes of two lost clusters with one list. Two nodes that both look for a
+//! cluster and know *each other* by name are not foreign, and exchange all names. So the leader
+//! asks every node that any of them knows, as if they had no cluster. A node of a former cluster
+//! follows such a leader only when all remaining nodes of its own cluster are looking too.
 //!
 //! # State
 //!
-//! Rule: **Two clusters** (founding).
+//! Rule: **Two clusters** (bootstrap).
 //!
-//! [`Clusters`] lists what the rule reads. [`Doubts`] owns the nodes that are not believed, and teaches the contacts what all others say.
+//! [`Clusters`] lists what the rule reads. [`Doubts`] owns the set of foreign peers, and updates
+//! the contacts from the hellos of all other peers.
 
 use std::collections::BTreeSet;
 
@@ -40,13 +49,13 @@ use crate::protocol::defect::Defect;
 use crate::protocol::types::{ClusterId, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// Tells which nodes belong to this node's cluster, and which cluster this node may enter.
+/// Computes which nodes belong to this node's cluster, and which cluster this node may join.
 #[derive(Clone, Copy)]
 pub(super) struct Clusters<'a> {
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
     pub(super) greetings: &'a Greetings,
-    /// The peers that an operator has told this node to connect to.
+    /// The peers of the pending `connect` commands.
     pub(super) connects: &'a Commands<NodeId>,
 }
 
@@ -56,7 +65,7 @@ impl Clusters<'_> {
         let Some(theirs) = cluster_of(greeting) else {
             return false;
         };
-        // Whoever asks to be admitted here gives its own cluster up.
+        // A node that asks to join this cluster gives up its own.
         let joins_us = match &greeting.role {
             Role::Follows(leader) => self.facts.view.contains(leader),
             Role::Looks | Role::Member => false,
@@ -85,13 +94,13 @@ impl Clusters<'_> {
         }
     }
 
-    /// Whether that name is linked, and belongs to another cluster.
+    /// Whether `name` is linked and belongs to another cluster.
     pub(super) fn is_elsewhere(&self, name: &NodeName) -> bool {
         let mut lives = self.greetings.of_name(name);
         self.own_cluster().is_some() && lives.any(|(id, greeting)| self.is_foreign(id, greeting))
     }
 
-    /// The linked nodes that this one knows by name, and that belong to another cluster.
+    /// The linked nodes that this node knows by name and that belong to another cluster.
     pub(super) fn elsewhere(&self) -> impl Iterator<Item = &NodeId> {
         let has_cluster = self.own_cluster().is_some();
         let greetings = self.greetings.iter().filter(move |_| has_cluster);
@@ -101,7 +110,7 @@ impl Clusters<'_> {
         foreign.map(|(id, _)| id)
     }
 
-    /// Whether this node, which looks for a cluster, may follow a member that shows that view.
+    /// Whether this node, which looks for a cluster, may follow a member of `view`.
     pub(super) fn may_join(&self, id: &NodeId, greeting: &Greeting, view: &View) -> bool {
         match self.own_cluster() {
             _ if self.facts.planted.has(Defect::ForeignFollowed) => true,
@@ -111,14 +120,15 @@ impl Clusters<'_> {
         }
     }
 
-    /// Whether this node may follow a leader that founds a cluster.
+    /// Whether this node may follow a leader that bootstraps a cluster.
     pub(super) fn may_found_with(&self, leader: &NodeId, greeting: &Greeting) -> bool {
         let (own, theirs) = (self.own_cluster(), cluster_of(greeting));
         let is_own = own.is_none() || theirs.is_none() || own == theirs;
         !self.is_foreign(leader, greeting) && (is_own || self.is_last_of_cluster(None))
     }
 
-    /// How many nodes of this node's list are in that view, or on their way back to it. Its own cluster comes before all others.
+    /// How many nodes on this node's list are in `view`, or are rejoining its cluster. This node's
+    /// own cluster outranks all others.
     pub(super) fn score_of(&self, view: &View) -> usize {
         match self.own_cluster() {
             _ if self.facts.planted.has(Defect::ForeignFollowed) => 0,
@@ -130,7 +140,7 @@ impl Clusters<'_> {
         }
     }
 
-    /// Whether no other cluster can have more of this node's list than `score`.
+    /// Whether no other cluster can contain more than `score` nodes of this node's list.
     pub(super) fn is_best_score(&self, score: usize) -> bool {
         let was_called = |name| self.contacts.was_called(name, self.greetings);
         self.facts.planted.has(Defect::ForeignFollowed)
@@ -138,10 +148,12 @@ impl Clusters<'_> {
             || self.listed().all(was_called)
     }
 
-    /// Whether this node takes the cluster that its leader has just `founded` for its own, before it is admitted there.
+    /// Whether this node adopts the cluster that its leader has just bootstrapped as its own,
+    /// before it is admitted.
     ///
-    /// The leader has founded it because everybody follows who is known from any former cluster, so nobody has data of those. If this
-    /// node still looked for its former cluster after an early death of the leader, it would found that one again, beside the new one.
+    /// The leader bootstrapped because all known nodes of every former cluster follow it, so nobody
+    /// holds data of those clusters. If the leader died early and this node still looked for its
+    /// former cluster, it would bootstrap that cluster again beside the new one.
     pub(super) fn moves_with(&self, leader: &NodeId, founded: &View) -> bool {
         let (before, own) = (self.greetings.of(leader), self.contacts.latest());
         let looked = before.is_some_and(|greeting| greeting.view.is_none());
@@ -151,15 +163,16 @@ impl Clusters<'_> {
 
     /// The nodes that belong to this node's cluster, whatever their own lists say.
     ///
-    /// A member can lose its file, and come back with an old list that names none of the members. If nobody wanted it, it would found
-    /// an empty cluster with others like it, while the data is here.
+    /// A member can lose its membership record, and return with an old list that names no current
+    /// member. If no member wanted it back, it would bootstrap an empty cluster with others like
+    /// it, while the data is here.
     pub(super) fn wanted(&self) -> impl Iterator<Item = &NodeName> {
         let called = self.connects.iter().map(|connect| &connect.about.name);
         let former = self.contacts.expected_back();
         called.chain(former.filter(|_| !self.facts.planted.has(Defect::NamesUntold)))
     }
 
-    /// The cluster that this node belongs to. None for a new node, and after a leave for good.
+    /// The cluster that this node belongs to. None for a new node, and after a permanent leave.
     fn own_cluster(&self) -> Option<ClusterId> {
         match self.facts.role {
             Role::Member => Some(self.facts.view.cluster),
@@ -167,8 +180,9 @@ impl Clusters<'_> {
         }
     }
 
-    /// Whether nobody else of this node's own cluster is left that could have its data. Whoever is in `other` has joined that
-    /// view without this data. If there is no other view, whoever looks for a cluster has none either.
+    /// Whether no other node of this node's own cluster is left that could hold its data. A member
+    /// of `other` has joined that view without the data. If `other` is None, a node that looks for
+    /// a cluster has no data either.
     fn is_last_of_cluster(&self, other: Option<&View>) -> bool {
         let is_gone = |name: &&NodeName| {
             let mut greetings = self.greetings.of_name(name);
@@ -184,13 +198,13 @@ impl Clusters<'_> {
         !self.has_records() && self.contacts.fellows().iter().all(|name| is_gone(&name))
     }
 
-    /// Whether this node's folder has records of its own cluster.
+    /// Whether this node's store has records of its own cluster.
     fn has_records(&self) -> bool {
         self.own_cluster().is_some() && self.own_cluster() == self.facts.has_records_of
     }
 
-    /// Whether this node belongs in that view: its list names a member, or it names nobody, or there was a `connect`, or the members
-    /// know it as one of them.
+    /// Whether this node belongs in `view`: its list names a member or is empty, an operator has
+    /// run `connect`, or the members want it back.
     fn is_wanted_in(&self, id: &NodeId, greeting: &Greeting, view: &View) -> bool {
         self.listed().next().is_none()
             || self.score_of(view) > 0
@@ -202,25 +216,26 @@ impl Clusters<'_> {
         self.contacts.listed(&self.facts.me.id.name)
     }
 
-    /// Whether a linked node of that name belongs to that cluster, also if it is on its way back.
+    /// Whether a linked node called `name` belongs to `cluster`, even if it is only rejoining.
     fn is_of(&self, name: &NodeName, cluster: ClusterId) -> bool {
         let mut greetings = self.greetings.iter();
         greetings.any(|(id, greeting)| id.name == *name && cluster_of(greeting) == Some(cluster))
     }
 
-    /// Whether a linked node is a member of that cluster.
+    /// Whether any linked node is a member of `cluster`.
     fn is_alive(&self, cluster: ClusterId) -> bool {
         let mut greetings = self.greetings.iter();
         greetings.any(|(_, greeting)| greeting.view.as_ref().is_some_and(|v| v.cluster == cluster))
     }
 }
 
-/// The linked nodes whose greeting is not believed, since they belong to another cluster.
+/// The linked nodes whose hellos are ignored because they belong to another cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Doubts(BTreeSet<NodeId>);
 
 impl Doubts {
-    /// Learns what a linked node has told, unless it is foreign. Then this node forgets it, if only hearsay has named it.
+    /// Learns from the hello of a linked node, unless the node is foreign. A foreign node that was
+    /// known only through gossip is forgotten.
     pub(super) fn weigh(
         &mut self,
         from: &NodeId,
@@ -243,7 +258,7 @@ impl Doubts {
             return contacts.drop_hearsay(&from.name);
         }
         self.0.remove(from);
-        // A new node that nobody here knows may have the list of another cluster.
+        // A new node that is unknown here may have the list of another cluster.
         let is_new = cluster_of(greeting).is_none() && contacts.last_life(&from.name).is_none();
         let tells_ours = clusters.own_cluster().is_none() || !is_new;
         if tells_ours && !facts.planted.has(Defect::NamesUntold) {

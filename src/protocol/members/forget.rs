@@ -1,8 +1,10 @@
-//! Carries out an operator's `forget`: the named nodes count as dead and nobody waits for them, unless this node still hears them.
+//! Carries out an operator's `forget` (manual downing): the named nodes count as dead and nobody
+//! waits for them, unless this node still hears them.
 //!
 //! Rule: **Forget** (views).
 //!
-//! [`Forgets`] owns the waiting commands. It reads the facts and the health of the members, and marks names in the contacts.
+//! [`Forgets`] owns the pending commands. It reads the facts and the failure detector, and marks
+//! names in the contacts.
 
 use super::commands::Commands;
 use super::contacts::Contacts;
@@ -13,12 +15,13 @@ use super::messages::Greeting;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The `forget` commands that wait until their members are voted out.
+/// The `forget` commands that are pending until their members are evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Forgets(Commands<Vec<NodeId>>);
 
 impl Forgets {
-    /// Ends the wait for these names, and returns the members among them, which are dead. After a failure nothing has changed.
+    /// Stops waiting for `names`, and returns the members among them, which now count as dead. On
+    /// failure nothing changes.
     pub(super) fn forget(
         &self,
         facts: &Facts,
@@ -42,7 +45,7 @@ impl Forgets {
         Ok(members)
     }
 
-    /// Answers the command `token` as soon as these members are out of the view.
+    /// Answers the command `token` as soon as `members` are out of the view.
     pub(super) fn wait_for(
         &mut self,
         facts: &Facts,
@@ -60,26 +63,26 @@ impl Forgets {
         self.0.answer(|c| are_out(&c.about), &Ok(()), out);
     }
 
-    /// Fails the commands that have taken too long, since the `missing` nodes do not answer.
+    /// Fails the commands that have timed out because the `missing` nodes do not answer.
     pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
         let failure = Err(Failure::Waits(missing));
         self.0.answer(|c| c.is_late(now), &failure, out);
     }
 
-    /// Fails all commands, since this life ends.
+    /// Fails all commands, because this incarnation is ending.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
         self.0.answer(|_| true, &Err(Failure::Overtaken), out);
     }
 }
 
-/// The members that are dead by the word of the sender's operator. An operator can say on any node that a member is gone, also on
-/// one that is about to join.
+/// The members that an operator has declared dead on the sender. An operator can forget a member on
+/// any node, even on one that is about to join.
 pub(super) fn vouched_for(facts: &Facts, health: &Health, greeting: &Greeting) -> Vec<NodeId> {
     let is_gone = |id: &&NodeId| facts.view.contains(id) && !health.heard_lately(facts, id);
     greeting.forgotten.iter().filter(is_gone).cloned().collect()
 }
 
-/// Why that name cannot be forgotten.
+/// Why `name` cannot be forgotten, if it cannot.
 fn objection(
     facts: &Facts,
     health: &Health,
@@ -88,7 +91,8 @@ fn objection(
 ) -> Option<Failure> {
     let member = facts.view.named(name).map(|m| &m.id);
     let lives = match member {
-        // After a lease without a word from a member, answers name it as missing. From then on we believe the operator.
+        // A member that has been silent for one lease is reported as missing. From then on the
+        // operator is trusted.
         Some(id) => health.seems_alive(facts, id) && health.heard_lately(facts, id),
         None => facts.links.has_name(name),
     };

@@ -1,11 +1,12 @@
-//! Exchanges greetings with the linked nodes that share no view with this one.
+//! Exchanges hellos with the linked nodes that share no view with this node.
 //!
-//! Rule: **Greetings** (founding).
+//! Rule: **Hello** (bootstrap).
 //!
-//! A node sends its whole greeting again whenever it changes, so it does not matter if an earlier greeting is lost.
+//! A node resends its whole hello whenever it changes, so the loss of an earlier hello does not
+//! matter.
 //!
-//! [`Greetings`] owns what each linked node has said and has been told; all of that ends with the link. It reads the facts and the
-//! health of the members.
+//! [`Greetings`] owns the hellos received from and sent to each linked node, and drops them when
+//! the link ends. It reads the facts and the failure detector.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,24 +17,24 @@ use super::messages::{Greeting, Msg};
 use super::sound::EPOCH_MAX;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
-/// After how many heartbeats a greeting is sent again although it has not changed.
+/// The interval, in heartbeats, at which an unchanged hello is retransmitted.
 pub(super) const GREETING_HEARTBEATS: u64 = 5;
-/// After how many heartbeats the link to a silent node outside of the view is closed. Such nodes repeat their greetings
-/// several times within that time.
+/// The idle timeout, in heartbeats, of the link to a node outside the view. Such nodes retransmit
+/// their hellos several times within it.
 const SILENCE_HEARTBEATS: u64 = 20;
 
-/// The greetings that this node has received and sent.
+/// The hellos that this node has received and sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Greetings {
-    /// The last greeting of each linked node.
+    /// The last hello of each linked node.
     received: BTreeMap<NodeId, Greeting>,
     /// The last invitation of each linked node.
     invitations: BTreeMap<NodeId, u64>,
-    /// When each linked node that shares no view with this one was last heard.
+    /// When each linked node outside the view was last heard.
     heard: BTreeMap<NodeId, Millis>,
-    /// This node's greeting, as last sent.
+    /// This node's hello, as last sent.
     own: Option<Greeting>,
-    /// The serial of the last greeting that was sent to each linked node.
+    /// The serial of the last hello sent to each linked node.
     sent: BTreeMap<NodeId, u64>,
 }
 
@@ -42,12 +43,12 @@ impl Greetings {
         self.received.iter()
     }
 
-    /// The greeting of that very life.
+    /// The hello of exactly this incarnation.
     pub(super) fn of(&self, id: &NodeId) -> Option<&Greeting> {
         self.received.get(id)
     }
 
-    /// The greetings of all linked lives of that name.
+    /// The hellos of all linked incarnations of `name`.
     pub(super) fn of_name(
         &self,
         name: &NodeName,
@@ -59,7 +60,7 @@ impl Greetings {
         self.received.range(life(0)..=life(u64::MAX))
     }
 
-    /// Whether any linked life of that name has greeted.
+    /// Whether any linked incarnation of `name` has sent a hello.
     pub(super) fn has_name(&self, name: &NodeName) -> bool {
         self.of_name(name).next().is_some()
     }
@@ -69,13 +70,14 @@ impl Greetings {
         self.invitations.clone().into_iter().collect()
     }
 
-    /// Whether this greeting, or a later one of its sender, has arrived already.
+    /// Whether this hello, or a later one from its sender, has arrived already.
     pub(super) fn is_outdated(&self, from: &NodeId, greeting: &Greeting) -> bool {
         self.of(from).is_some_and(|it| it.serial >= greeting.serial)
     }
 
     pub(super) fn insert(&mut self, from: &NodeId, mut greeting: Greeting) {
-        // No honest cluster gets that far. The epochs after such a number would soon exceed what other nodes accept.
+        // No correct cluster reaches such an epoch. Continuing from it would soon exceed what other
+        // nodes accept.
         greeting.latest = greeting.latest.filter(|it| it.epoch.0 < EPOCH_MAX / 2);
         if greeting.invites > 0 {
             self.invitations.insert(from.clone(), greeting.invites);
@@ -83,7 +85,8 @@ impl Greetings {
         self.received.insert(from.clone(), greeting);
     }
 
-    /// Gives this node's `greeting` its serial, and sends it to those of the `audience` that do not have it yet.
+    /// Assigns a serial to this node's hello, and sends the hello to those in `audience` that do
+    /// not have it yet.
     pub(super) fn send(
         &mut self,
         mut greeting: Greeting,
@@ -102,12 +105,12 @@ impl Greetings {
         self.own = Some(greeting);
     }
 
-    /// Makes the next [`Self::send`] reach everybody again: greetings may get lost.
+    /// Makes the next [`Self::send`] retransmit to all, since hellos can be lost.
     pub(super) fn repeat(&mut self) {
         self.sent.clear();
     }
 
-    /// Records a sign of life of a linked node that shares no view with this one.
+    /// Records that a linked node outside the view was heard.
     pub(super) fn hear(&mut self, now: Millis, from: &NodeId) {
         if let Some(heard) = self.heard.get_mut(from) {
             *heard = now;
@@ -116,19 +119,20 @@ impl Greetings {
         }
     }
 
-    /// Restarts all silence timeouts: those of nodes that the new view leaves out may be outdated.
+    /// Restarts all idle timeouts. Those of nodes that the new view evicts may be stale.
     pub(super) fn hear_all(&mut self, now: Millis) {
         self.heard.values_mut().for_each(|heard| *heard = now);
     }
 
-    /// Takes a pause of this process off the silence of each node, since this node could not hear it meanwhile.
+    /// Discounts a pause of this process from each node's silence, since nothing could be heard
+    /// during it.
     pub(super) fn on_pause(&mut self, pause: Millis) {
         for heard in self.heard.values_mut() {
             *heard = *heard + pause;
         }
     }
 
-    /// Closes the links to silent nodes that share no view with this one, so that they are dialled again.
+    /// Closes the links to silent nodes outside the view, which forces a reconnect.
     pub(super) fn hang_up_silent(&mut self, facts: &Facts, health: &Health, out: &mut Vec<Effect>) {
         let (now, patience) = (facts.now, facts.heartbeats(SILENCE_HEARTBEATS));
         self.heard.retain(|id, heard| {
@@ -148,8 +152,9 @@ impl Greetings {
     }
 }
 
-/// The nodes to greet: all linked nodes that share no view with this one. The `unmet` members are greeted as well: a candidate has
-/// not met them, and they have to learn its name. In a view that waits for folders, all members are.
+/// The recipients of this node's hello: all linked nodes outside the view, and the `unmet` members,
+/// which must learn the name of a candidate that has not met them. In a view that waits for stores,
+/// all members get it too.
 pub(super) fn audience(facts: &Facts, health: &Health, unmet: &BTreeSet<&NodeId>) -> Vec<NodeId> {
     let is_greeted = |id: &&NodeId| !health.watches(id) || unmet.contains(id) || facts.view.waits();
     facts.links.ids().filter(is_greeted).cloned().collect()

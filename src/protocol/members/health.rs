@@ -1,8 +1,10 @@
-//! Finds the members that have failed: those that are silent, refuse connections, or cannot hear each other.
+//! The failure detector: suspects members that are silent or refuse connections, and chooses whom
+//! to evict in a partial partition, where members cannot hear each other.
 //!
-//! Rule: **Suspicion** (views).
+//! Rule: **Failure detection** (views).
 //!
-//! [`Health`] owns what this node has heard of each other member. It reads the facts, dials members, and hangs up on them.
+//! [`Health`] owns the liveness state of every other member. It reads the facts, reconnects to
+//! members, and closes silent links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use super::facts::Facts;
 use super::interface::Effect;
 use crate::protocol::types::{Epoch, Millis, NodeId, NodeName};
 
-/// The health of the other members of the view.
+/// The failure detector's state for the other members of the view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Health {
     peers: BTreeMap<NodeId, Peer>,
@@ -28,10 +30,10 @@ struct Peer {
     refused: bool,
     /// The members that it does not hear, as of its last ping.
     unheard: Vec<NodeId>,
-    /// The epoch that admitted it. If a link is broken and nothing else decides which end to evict, the newer one goes.
+    /// The epoch that admitted it. As a tie-breaker, the newer end of a broken link is evicted.
     admitted: Epoch,
     unlinked_since: Option<Millis>,
-    /// When this node last hung up on it.
+    /// When this node last closed the link to it.
     hung_up: Millis,
 }
 
@@ -43,7 +45,8 @@ impl Health {
         }
     }
 
-    /// Starts to watch the members of the view just installed. A new member has the full time until it is suspected.
+    /// Starts monitoring the members of the newly installed view. A new member gets the full
+    /// suspicion timeout.
     pub(super) fn install(&mut self, facts: &Facts, was_member: bool) {
         let (now, epoch) = (facts.now, facts.view.epoch);
         let mut before = std::mem::take(&mut self.peers);
@@ -69,7 +72,7 @@ impl Health {
         }
     }
 
-    /// Records a sign of life of a member.
+    /// Records that a member was heard.
     pub(super) fn hear(&mut self, now: Millis, from: &NodeId) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.heard = now;
@@ -77,7 +80,8 @@ impl Health {
         }
     }
 
-    /// Takes a pause of this process off the silence of each member, since this node could not hear it meanwhile.
+    /// Discounts a pause of this process from each member's silence, since nothing could be heard
+    /// during it.
     pub(super) fn on_pause(&mut self, now: Millis, pause: Millis) {
         for peer in self.peers.values_mut() {
             peer.heard = (peer.heard + pause).min(now);
@@ -115,7 +119,8 @@ impl Health {
         }
     }
 
-    /// Records that nobody listens at the address of `name`. If this is a member that is not linked, its process is gone.
+    /// Records a refused connection at the address of `name`. If that is a member without a link,
+    /// its process is gone.
     pub(super) fn on_refused_dial(&mut self, facts: &Facts, name: &NodeName, addr: &str) {
         let member = facts.view.named(name);
         let peer = member.and_then(|member| self.peers.get_mut(&member.id));
@@ -124,8 +129,8 @@ impl Health {
         }
     }
 
-    /// Dials members that are not linked. The lower name dials at once, the higher one only after two heartbeats, so that
-    /// normally only one side dials.
+    /// Reconnects to members that are not linked. The lower name dials at once, the higher one only
+    /// after two heartbeats, so that normally only one side dials.
     pub(super) fn dial_missing(&self, facts: &Facts, out: &mut Vec<Effect>) {
         let patience = facts.heartbeats(2);
         for (id, peer) in &self.peers {
@@ -141,7 +146,8 @@ impl Health {
         }
     }
 
-    /// Closes the links to silent members, so that they are dialled again, and the links to dead nodes outside of the view.
+    /// Closes the links to silent members, which forces a reconnect, and the links to dead nodes
+    /// outside the view.
     pub(super) fn hang_up_silent(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         for (id, peer) in &mut self.peers {
             let last = peer.heard.max(peer.hung_up);
@@ -162,32 +168,32 @@ impl Health {
         self.peers.contains_key(id)
     }
 
-    /// Whether `id`, a member, has been silent for too long or refuses connections.
+    /// Whether the member `id` has been silent for the suspicion timeout, or refuses connections.
     pub(super) fn suspects(&self, facts: &Facts, id: &NodeId) -> bool {
         self.peers
             .get(id)
             .is_some_and(|h| h.refused || facts.now - h.heard >= facts.timings().suspicion)
     }
 
-    /// Whether that member is neither known dead nor suspected.
+    /// Whether the member `id` is neither known dead nor suspected.
     pub(super) fn seems_alive(&self, facts: &Facts, id: &NodeId) -> bool {
         !facts.dead.contains(id) && !self.suspects(facts, id)
     }
 
-    /// Whether that member has been heard within the time for which a lease lasts.
+    /// Whether the member `id` was heard within the last lease duration.
     pub(super) fn heard_lately(&self, facts: &Facts, id: &NodeId) -> bool {
         let peer = self.peers.get(id);
         peer.is_some_and(|peer| facts.now - peer.heard < facts.timings().lease)
     }
 
-    /// Whether all members are linked, and none has been silent for half of the suspicion time.
+    /// Whether all members are linked, and none has been silent for half the suspicion timeout.
     pub(super) fn is_calm(&self, facts: &Facts) -> bool {
         let soon = facts.timings().suspicion.0 / 2;
         let mut peers = self.peers.values();
         peers.all(|it| it.unlinked_since.is_none() && (facts.now - it.heard).0 < soon)
     }
 
-    /// The members that this node does not hear.
+    /// The members that this node suspects.
     pub(super) fn unheard(&self, facts: &Facts) -> Vec<NodeId> {
         self.peers
             .keys()
@@ -196,11 +202,12 @@ impl Health {
             .collect()
     }
 
-    /// The members that can form the next view: all that are not known dead, minus the member with the most broken links,
-    /// again and again until all that are left hear each other. Ties go against the member that was admitted last, then
-    /// against one that this node itself suspects, then against the last by identity. A lost link counts as broken before
-    /// the suspicion time if another member does not hear that peer either: a node that notices a death late must not evict
-    /// one that noticed it early.
+    /// The members that can form the next view. Starts with all that are not known dead, and
+    /// removes the member with the most broken links until the remaining ones all hear each other.
+    /// Ties go against the member admitted last, then against one that this node itself suspects,
+    /// then against the highest identity. A lost link counts as broken before the suspicion timeout
+    /// if another member does not hear that peer either: a node that notices a death late must not
+    /// evict one that noticed it early.
     pub(super) fn survivors(&self, facts: &Facts) -> Vec<NodeId> {
         let mut stay: Vec<&NodeId> = facts.living().collect();
         let mut broken: BTreeSet<(&NodeId, &NodeId)> = BTreeSet::new();
@@ -209,7 +216,7 @@ impl Health {
             if self.suspects(facts, id) || peer.unlinked_since.is_some() && reported {
                 broken.insert(pair(&facts.me.id, id));
             } else {
-                // This node hears the member, so it believes the report about others.
+                // This node hears the member, so it trusts the member's report about others.
                 broken.extend(
                     peer.unheard
                         .iter()

@@ -1,8 +1,10 @@
-//! Pings the members and answers their pings. The pongs make the lease, and the pings tell which members their sender cannot hear.
+//! Heartbeats: pings the members and answers their pings. Pongs renew the lease, and pings report
+//! which members their sender cannot hear.
 //!
 //! Rule: **Heartbeat** (lease).
 //!
-//! [`Heartbeat`] owns the rhythm, and what the pings have told. [`Pinger`] lists what the rule may touch.
+//! [`Heartbeat`] owns the schedule, and what the last pings reported. [`Pinger`] lists what the
+//! rule may touch.
 
 use std::collections::BTreeSet;
 
@@ -14,21 +16,21 @@ use crate::protocol::disks::Disks;
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{Millis, NodeId};
 
-/// When this node pings, and what its pings have told.
+/// When this node pings, and what its pings last reported.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Heartbeat {
     next: Millis,
     count: u64,
-    /// The unheard members, as last told to all.
+    /// The unheard members, as last reported to all.
     unheard: Vec<NodeId>,
-    /// The members whose first ping of this view was answered with a ping, too.
+    /// The members whose first ping in this view was also answered with a ping.
     pinged_back: BTreeSet<NodeId>,
 }
 
 impl Heartbeat {
     /// Begins the next heartbeat if it is due, and returns whether it was.
     pub(super) fn beat(&mut self, facts: &Facts) -> bool {
-        // Ticks may come a moment early or late. A heartbeat does not wait for the next one because of that.
+        // Ticks jitter. A heartbeat that is almost due does not wait for the next tick.
         let heartbeat = facts.timings().heartbeat;
         if facts.now + Millis(heartbeat.0 / 8) < self.next {
             return false;
@@ -49,7 +51,7 @@ impl Heartbeat {
         self.pinged_back.clear();
     }
 
-    /// Keeps the rhythm for the next life of this node, and nothing else.
+    /// Carries only the schedule over to the next incarnation.
     pub(super) fn next_life(&self) -> Self {
         Self {
             next: self.next,
@@ -85,8 +87,8 @@ impl Pinger<'_> {
         }
         let epoch = self.facts.view.epoch;
         out.push(send(from, Msg::Pong(Pong { epoch, sent })));
-        // The sender installed the view later than this node, and did not pong this node's first ping. So ping it again
-        // at once, not with the next heartbeat.
+        // The sender installed the view after this node, and so did not pong this node's first
+        // ping. Ping it again now, not with the next heartbeat.
         if self.heartbeat.pinged_back.insert(from.clone()) {
             self.ping(from, out);
         }

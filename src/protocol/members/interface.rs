@@ -1,4 +1,5 @@
-//! What the membership machine and its driver say to each other: inputs, effects, and what an operator sees.
+//! The interface between the membership state machine and its driver: inputs, effects, and the
+//! status that an operator sees.
 
 use std::sync::Arc;
 
@@ -7,12 +8,12 @@ use crate::protocol::disks::{self, Absence};
 use crate::protocol::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// An input of the machine.
+/// An input to the state machine.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
     /// Time has passed. Due at least every [`Members::pace`](super::Members::pace).
     Tick,
-    /// There is an authenticated connection to that very life of a node.
+    /// There is an authenticated connection to exactly this incarnation of a node.
     LinkUp(Member),
     /// The connection to a peer ended.
     LinkDown {
@@ -21,37 +22,37 @@ pub enum Input {
         /// Whether a new connection to the same address was refused at once, which means that the process is gone.
         refused: bool,
     },
-    /// A message of a linked peer.
+    /// A message from a linked peer.
     Message {
-        /// The sender, as the connection's handshake proved.
+        /// The sender, as authenticated by the connection's handshake.
         from: NodeId,
         /// The message.
         msg: Msg,
     },
-    /// The operator wants this node to be in one cluster with that linked peer.
+    /// The operator wants this node and a linked peer to be in one cluster.
     Connect {
         /// The peer.
         peer: NodeId,
-        /// The answer to this command repeats the token.
+        /// Identifies the command in its answer.
         token: u64,
     },
-    /// The operator vouches that the processes of these names are gone for good.
+    /// The operator vouches that the processes with these names are gone permanently.
     Forget {
         /// The names of the lost nodes.
         names: Vec<NodeName>,
-        /// The answer to this command repeats the token.
+        /// Identifies the command in its answer.
         token: u64,
     },
     /// The operator accepts a possible loss.
     AcceptLoss {
-        /// The answer to this command repeats the token.
+        /// Identifies the command in its answer.
         token: u64,
     },
-    /// The operator wants this node to leave; the data plane is quiet.
+    /// The operator wants this node to leave gracefully. The data plane is already quiescent.
     Leave {
-        /// Whether it will not come back under its name.
+        /// Whether the node will never return under its name.
         for_good: bool,
-        /// The answer to this command repeats the token.
+        /// Identifies the command in its answer.
         token: u64,
     },
     /// The data plane has sent its *done* of `epoch` (`complete` is false), or has received the *done* of every member
@@ -64,41 +65,45 @@ pub enum Input {
     },
     /// In this epoch a member refuses copies for lack of memory, so the barrier may never complete.
     OutOfMemory(Epoch),
-    /// This node stops, whether or not it has handed over. From now on it answers nobody and does not vote.
+    /// This node stops, whether or not it has handed over. From now on it neither serves nor votes.
     Stop {
-        /// Whether it will not come back under its name.
+        /// Whether the node will never return under its name.
         for_good: bool,
     },
-    /// A dialled address has refused the connection: nobody listens there.
+    /// A connection attempt was refused: nothing listens at the address.
     DialRefused {
         /// The name expected there.
         name: NodeName,
         /// The address.
         addr: Arc<str>,
     },
-    /// The guardian of this life reports that its process has ended: see [`crate::guardian`].
+    /// The guardian of this incarnation reports that its process has ended: see
+    /// [`crate::guardian`].
     Died(NodeId),
-    /// A peer refuses this life, because it knows a later one of the same name. The next life must be later still.
+    /// A peer refuses this incarnation, because it knows a later one of the same name. The next
+    /// incarnation must be later still.
     Stale {
         /// The latest incarnation that the peer knows.
         known: u64,
     },
-    /// A part of this node wants a view after that one, with the same members: see `engine/slots/blanks.rs`.
+    /// A shard of this node wants a view after this epoch, with the same members: see
+    /// `engine/slots/blanks.rs`.
     Renew(Epoch),
     /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an operator has listed.
     Answered {
-        /// The name that it was listed under, or is known by.
+        /// The name under which it was listed or is known.
         called: NodeName,
-        /// The node, which may be this one itself.
+        /// The node that answered, which may be this node itself.
         peer: Member,
     },
-    /// The other nodes that this machine knows of. Needed while [`Members::looks_around`](super::Members::looks_around) is true.
+    /// The other nodes with a membership record on this machine. Needed while
+    /// [`Members::looks_around`](super::Members::looks_around) is true.
     Neighbours(Vec<Neighbour>),
-    /// An input for the rules of the disks.
+    /// An input to the durability rules.
     Disk(disks::Input),
 }
 
-/// An action that the machine wants its driver to carry out.
+/// An action for the driver to carry out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
     /// Send to a linked peer; dropped if the link is down.
@@ -108,36 +113,39 @@ pub enum Effect {
         /// The message.
         msg: Msg,
     },
-    /// Write this down for the next process of this node, before the effects that follow are carried out.
+    /// Persist this membership record for the node's next process, before carrying out the effects
+    /// that follow.
     Remember(Memory),
-    /// An effect of the rules of the disks.
+    /// An effect of the durability rules.
     Disk(disks::Effect),
     /// Install this view in the data plane.
     Install(View),
-    /// This node may answer clients until that time, by its own clock. Sent whenever the time changes.
+    /// This node may answer clients until the given time, by its own clock. Emitted whenever that
+    /// time changes.
     Lease {
         /// The end of the lease.
         until: Millis,
     },
-    /// Connect to a node that is not linked. The machine repeats this until the link is up, or not wanted any more.
+    /// Connect to a node that is not linked. The machine retries until the link is up or no longer
+    /// wanted.
     Dial {
         /// The name expected there.
         name: NodeName,
-        /// The address; empty if only the files of this machine can tell it.
+        /// The address; empty if only the membership records on this machine have it.
         addr: Arc<str>,
     },
-    /// Find out which life of that name answers at that address. The link with a later life proves nothing, since a node can
-    /// claim any address. The answer is [`Input::Answered`].
+    /// Find out which incarnation of `name` answers at `addr`. A link with a later incarnation
+    /// proves nothing, since a node can claim any address. The answer is [`Input::Answered`].
     Identify {
         /// The name of the member that listened there.
         name: NodeName,
         /// The address.
         addr: Arc<str>,
     },
-    /// End the connection to that peer: it is stale, evicted or silent.
+    /// Close the connection to this peer, which is stale, evicted or silent.
     Hangup(NodeId),
-    /// This life was evicted, or cannot be admitted any more: drop all state and all links, and go on as this new identity,
-    /// alone.
+    /// This incarnation was evicted, or can no longer be admitted. Drop all state and all links,
+    /// and continue alone as this new incarnation.
     Rejoin(Member),
     /// The result of an operator's command.
     Answer {
@@ -148,7 +156,7 @@ pub enum Effect {
     },
     /// The node has left the cluster, and may stop.
     Left,
-    /// This node founds a cluster, which begins empty.
+    /// This node has bootstrapped an empty cluster.
     Founded {
         /// The latest known epoch of an earlier cluster, if there was one. None of its members is left.
         former: Option<Epoch>,
@@ -160,33 +168,36 @@ pub enum Effect {
         /// What arrived and what was expected, for the operator's log.
         reason: String,
     },
-    /// Data may be lost with members that vanished since the last complete barrier: there are too many of them, or less
-    /// than a majority goes on. A server is lost if its owner and all its keepers are among them.
+    /// Data may be lost with the members that vanished since the last complete barrier: there are
+    /// too many of them, or less than a majority continues. An actor is lost if its owner and all
+    /// its keepers are among them.
     PossibleLoss {
-        /// The epoch in which the loss was found.
+        /// The epoch in which the loss was detected.
         epoch: Epoch,
         /// The nodes that vanished.
         nodes: Vec<NodeId>,
     },
 }
 
-/// Why an operator's command failed, or was not finished in time.
-// `error.rs` has the texts, since they tell what the protocol cannot know: why nodes are not linked.
+/// Why an operator's command failed or timed out.
+// The messages are in `error.rs`, since they include what the protocol cannot know: why nodes are
+// not linked.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Failure {
     /// The nodes are members of different clusters.
     Established,
-    /// A living node has this node's name.
+    /// Another live node has this node's name.
     NameInUse,
-    /// No node answers this any more: a cluster takes other settings over when all members have them.
+    /// No longer returned: a cluster adopts a new cluster config once all members are started with
+    /// it.
     Different,
     /// The peer went away, or did not admit this node in time.
     NoAnswer,
     /// The command waits for nodes that are missing.
     Waits(Vec<NodeName>),
-    /// This node knows nobody of that name.
+    /// This node knows no node of that name.
     Unknown(NodeName),
-    /// Nodes of several hosts have that short name.
+    /// Nodes on several hosts have that short name.
     Ambiguous(NodeName),
     /// A node cannot forget itself.
     Myself,
@@ -196,28 +207,32 @@ pub enum Failure {
     NoLoss,
     /// This node is alone already, or is leaving.
     NotMember,
-    /// The node stopped, but too few members answered, or had the memory, to hand over first.
+    /// The node stopped without handing over its actors, because too few members answered or had
+    /// enough memory.
     NotHandedOver,
-    /// The agreement was overtaken by another view.
+    /// The command was abandoned: this node left or began a new incarnation first, or too many
+    /// commands were pending.
     Overtaken,
 }
 
 /// What this node is doing, as its operator sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Status {
-    /// It knows nobody else, or the others have left: it serves nobody.
+    /// The node knows no other node, or the others have left. It serves no requests.
     Alone,
-    /// It looks for its cluster, waits for the nodes with which it would found one, or has asked to be admitted.
+    /// The node is looking for its cluster, waiting for the nodes with which to bootstrap one, or
+    /// waiting to be admitted.
     Joining,
-    /// It answers, and all copies are in place.
+    /// The node serves requests, and all copies are in place.
     Serving,
-    /// It answers what it can; copies of the latest view are still being made.
+    /// The node serves what it can, while copies are still being replicated for the latest view.
     Syncing,
-    /// Data may be lost, and no operator has accepted that yet. It answers nobody.
+    /// Data may be lost, and no operator has accepted that yet. The node serves no requests.
     Refusing,
-    /// It has no lease: too few members answer it. It keeps its state and answers nobody.
+    /// The node has no lease, because too few members answer it. It keeps its state but serves no
+    /// requests.
     Suspended,
-    /// It hands over and then stops.
+    /// The node is handing over its actors, and will then stop (graceful shutdown).
     Leaving,
 }
 
@@ -229,38 +244,39 @@ impl Status {
     }
 }
 
-/// Why a node waits for another one because of a folder.
+/// Why a node waits for another node because of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
-    /// The folder that the other node had is missing.
+    /// The other node's store is missing.
     Absent(Absence),
-    /// A node of that name is there, and belongs to another cluster.
+    /// A node of that name is present, but belongs to another cluster.
     IsForeign,
-    /// The other node reads its folder.
+    /// The other node is still reading its store.
     Reads,
-    /// The other node is a member, and has a copy of this node's folder.
+    /// The other node is a member, and has a copy of this node's store.
     HasSameFolder,
 }
 
-/// The part of a node's knowledge that outlives its process, so that the next one finds the cluster again.
+/// The membership record: what a node persists so that its next process finds the cluster again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Memory {
-    /// The latest view that the node was in, or had heard of.
+    /// The latest view that the node was in, or had learnt of.
     pub latest: Option<Mark>,
     /// The nodes to ask.
     pub known: Vec<Member>,
 }
 
-/// Another node of this machine, known from the file that has its [`Memory`]. Its process locks the file while it runs.
+/// Another node on this machine, known from the file with its [`Memory`]. Its process holds a lock
+/// on that file while it runs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Neighbour {
-    /// Its last life, and the address where this life listens or listened.
+    /// Its last incarnation, and the address at which that listens or listened.
     pub member: Member,
     /// Whether its process may run: the lock on its file does not prove that it has ended.
     pub runs: bool,
-    /// The cluster that its file names.
+    /// The cluster that its membership record names.
     pub cluster: Option<ClusterId>,
-    /// Whether this node was told to connect to it.
+    /// Whether an operator has asked this node to connect to it.
     pub listed: bool,
 }
 

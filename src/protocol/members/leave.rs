@@ -1,4 +1,5 @@
-//! Decides when a node that is told to leave may go: when the others have its data, or cannot get it any more.
+//! Graceful leave: decides when a leaving node may stop, which is once the others have its data, or
+//! can no longer get it.
 //!
 //! Rule: **Leave** (views).
 //!
@@ -11,29 +12,29 @@ use crate::protocol::defect::Defect;
 use crate::protocol::types::{Millis, NodeId};
 use crate::protocol::view::View;
 
-/// How long the last member, before it leaves, waits for a node to hand over to: this many heartbeats, and a second at
-/// most.
+/// The timeout for which the last member waits for a successor to hand over to: this many
+/// heartbeats, and at most one second.
 const SUCCESSOR_HEARTBEATS: u64 = 5;
 
 const SUCCESSOR_MAX: Millis = Millis(1_000);
 
-/// A `leave` command that waits.
+/// A pending `leave` command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Leave {
     for_good: bool,
     token: u64,
     since: Millis,
-    /// Since when this node could go without being marked as leaving.
+    /// Since when this node could stop without being marked as leaving.
     ready: Option<Millis>,
 }
 
-/// What a leaver knows of its chances to hand over.
+/// What decides whether a leaver can still hand over.
 pub(super) struct Prospects {
     /// The end of this node's lease.
     pub(super) leased_until: Millis,
     /// Whether a node is about to be admitted.
     pub(super) has_joiner: bool,
-    /// Whether further nodes are expected, by name or by number.
+    /// Whether more nodes are expected, by name or by count.
     pub(super) expects_others: bool,
 }
 
@@ -47,15 +48,15 @@ impl Leave {
         }
     }
 
-    /// Whether this node will not come back under its name.
+    /// Whether this node will never return under its name.
     pub(super) fn is_for_good(&self) -> bool {
         self.for_good
     }
 
-    /// Whether this node goes now: its leave needs no further agreement, or cannot have one.
+    /// Whether this node stops now: its leave needs no further view change, or cannot get one.
     pub(super) fn poll(&mut self, facts: &Facts, prospects: &Prospects) -> bool {
         let (view, now) = (&facts.view, facts.now);
-        // No copies move in a view that waits for folders. What this node has stays in its folder.
+        // No copies move in a view that waits for stores. This node's data stays in its store.
         if view.waits() {
             return true;
         }
@@ -63,19 +64,20 @@ impl Leave {
             // The last member hands its data over to a node that has just asked to be admitted, if there is one.
             return !prospects.has_joiner && !self.expects_successor(facts, prospects);
         }
-        // Everything is handed over. After the farewell the others know that this node is dead, and need not wait until
-        // their promises to it run out.
+        // Everything is handed over. After the farewell the others know that this node is dead, and
+        // need not wait for their lease promises to expire.
         if facts.synced && may_go(facts) {
             return true;
         }
-        // Too few members would stay to hold all copies. When the barrier is complete, the others have what this node has;
-        // after a long time without a lease, this node does not wait for that any more. Another leaver goes first, since
-        // `may_be_leaving` may change with it.
+        // Too few members would remain to hold all copies. Once the barrier is complete, the others
+        // have this node's data. After a long time without a lease, this node stops waiting for
+        // that. Another leaver goes first, since its departure may change `may_be_leaving`.
         let refused = !view.leaving.contains(&facts.me.id) && !may_be_leaving(facts);
         let first = view.leaving.is_empty() || view.active().count() <= 1;
         let without_lease = now - prospects.leased_until.max(facts.installed);
         let suspended = without_lease >= facts.timings().suspicion;
-        // If another member has gone, the next view comes first: this node may be the last one that has the data.
+        // If another member has died, wait for the next view: this node may be the last one with
+        // the data.
         let handed_over = facts.synced && !view.active().any(|id| facts.dead.contains(id));
         let is_ready = refused && first && (handed_over || suspended);
         let ready = self.ready.unwrap_or(now);
@@ -83,12 +85,13 @@ impl Leave {
         is_ready && (suspended || now - ready >= time_of_others(facts))
     }
 
-    /// Ends the command with that result.
+    /// Completes the command with `result`.
     pub(super) fn answer(self, result: Result<(), Failure>) -> Effect {
         answer(self.token, result)
     }
 
-    /// Whether the last member waits before it leaves: in a rolling restart, nodes that are up again may not have found it yet.
+    /// Whether the last member waits before it leaves. In a rolling restart, the restarted nodes
+    /// may not have found it yet.
     fn expects_successor(&self, facts: &Facts, prospects: &Prospects) -> bool {
         let has_data = facts.role == Role::Member;
         let patience = facts.heartbeats(SUCCESSOR_HEARTBEATS).min(SUCCESSOR_MAX);
@@ -100,13 +103,14 @@ impl Leave {
     }
 }
 
-/// Whether this node, which is told to leave, should ask to be marked as leaving.
+/// Whether this leaver should propose a view that marks it as leaving.
 pub(super) fn wants_mark(facts: &Facts) -> bool {
     !facts.view.leaving.contains(&facts.me.id) && may_be_leaving(facts)
 }
 
-/// Says farewell to all linked nodes. `accepted` is the next view, if this node has voted for one. A node that this view leaves out
-/// is told its epoch: the others may go on without that node.
+/// Sends a farewell to all linked nodes. `accepted` is the next view, if this node has voted for
+/// one. A node that this view evicts gets that view's epoch, since the others may continue without
+/// it.
 pub(super) fn say_farewell(
     facts: &Facts,
     accepted: Option<&View>,
@@ -125,21 +129,23 @@ pub(super) fn say_farewell(
     out.extend(facts.links.ids().map(|id| send(id, farewell(id))));
 }
 
-/// Whether this node may be marked as leaving: enough other active members stay to hold all copies.
+/// Whether this node may be marked as leaving: enough other active members remain to hold all
+/// copies.
 fn may_be_leaving(facts: &Facts) -> bool {
     facts.view.active().count() > facts.terms.backups() + 1
 }
 
-/// Whether the members that stay can decide the next view after this node, and all leavers before it, have gone.
-/// Otherwise this node votes for that view first.
+/// Whether the remaining members can decide the next view after this node, and all leavers before
+/// it, have stopped. Otherwise this node votes for that view first.
 fn may_go(facts: &Facts) -> bool {
     let place = facts.view.leaving.iter().position(|id| *id == facts.me.id);
     let members = facts.view.members.len();
     place.is_some_and(|before| 2 * (members - before - 1) >= members)
 }
 
-/// How long other members may go before this one: a heartbeat for each with a lower identity. They may be leaving as well, and if
-/// all went at once, nobody would be left for a node that starts again.
+/// The delay that lets other members leave first: one heartbeat for each with a lower identity.
+/// They may be leaving too, and if all left at once, no member would remain for a restarted node to
+/// join.
 fn time_of_others(facts: &Facts) -> Millis {
     let goes_first = |id: &&NodeId| **id < facts.me.id;
     match facts.planted.has(Defect::AllLeaveAtOnce) {

@@ -6,12 +6,14 @@ use super::interface::Effect;
 use super::sound::LINKS_MAX;
 use crate::protocol::types::{Member, NodeId, NodeName};
 
-/// The linked lives, at most [`LINKS_MAX`]. Several lives of one name can be linked for a moment.
+/// The linked incarnations, at most [`LINKS_MAX`]. Several incarnations of one name can be linked
+/// briefly.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Links(BTreeMap<NodeId, Member>);
 
 impl Links {
-    /// Adds a link of the node `me`, and hangs up on earlier lives of the peer. Returns false if it hangs up on the peer instead.
+    /// Adds a link from the node `me` to `peer`, and closes the links to earlier incarnations of
+    /// the peer. Returns false if it closes the new link instead.
     pub(super) fn add(&mut self, me: &NodeId, peer: &Member, out: &mut Vec<Effect>) -> bool {
         let id = &peer.id;
         if id == me || (self.0.len() >= LINKS_MAX && !self.contains(id)) {
@@ -44,7 +46,7 @@ impl Links {
         self.ids().filter(move |id| id.name == *name)
     }
 
-    /// Whether any life of that name is linked.
+    /// Whether any incarnation of `name` is linked.
     pub(super) fn has_name(&self, name: &NodeName) -> bool {
         self.lives_of(name).next().is_some()
     }

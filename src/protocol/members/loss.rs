@@ -1,13 +1,15 @@
-//! Reports what may be lost with members that vanish and, if the terms say so, refuses to go on until an operator accepts the loss.
+//! Detects and reports possible data loss when members vanish. If the cluster config requires it,
+//! the node refuses to serve until an operator accepts the loss.
 //!
 //! Rule: **Possible loss** (views).
 //!
-//! If all members have disks, only the proposer of a view judges, and the view carries the report until an operator accepts the loss. The
-//! data on the missing disks is not given up: the view opens an outage, or waits for the stores. In any other cluster, each member reports
-//! what it has seen itself. A report outlasts a cold start in the notes.
+//! If all members have disks, only the proposer of a view judges, and the view carries the report
+//! until an operator accepts the loss. The data on the missing disks is not given up: the view
+//! opens an outage, or waits for the stores. In any other cluster, each member reports what it has
+//! seen itself. Reports survive a cold start in the manifests.
 //!
-//! [`Losses`] owns who has handed over, who had copies, and the reports. It reads the facts, the health of the members and the
-//! greetings.
+//! [`Losses`] owns the hand-overs, the holders of copies, and the reports. It reads the facts, the
+//! failure detector and the hellos.
 
 use std::collections::BTreeSet;
 
@@ -25,12 +27,13 @@ use crate::protocol::site::Site;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
 use crate::protocol::view::{LOSSES_MAX, Restored, View};
 
-/// The possible losses, and what this node needs to find the next one.
+/// The possible losses, and the state needed to detect the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Losses {
-    /// Members that said farewell after they had handed over: they do not count as lost.
+    /// Members that sent a farewell after handing over. They do not count as lost.
     handed_over: BTreeSet<NodeId>,
-    /// Those of them that handed over in the installed view, and helped no other node to go on without this one.
+    /// The subset that handed over in the installed view, and cast no vote for a view without this
+    /// node.
     parted: BTreeSet<NodeId>,
     copies: Copies,
     reports: Vec<Loss>,
@@ -40,19 +43,20 @@ pub(super) struct Losses {
     accepted: Option<Epoch>,
 }
 
-/// What a new view costs, as judged in the view before.
+/// How a new view relates to the previous one, and which members it loses, as judged in the
+/// previous view.
 pub(super) enum Toll {
-    /// This node gives up a cluster of itself alone for another one, and loses nothing.
+    /// This node leaves its single-node view for another cluster, and loses nothing.
     Joined,
-    /// The view waits for folders, which will tell.
+    /// The view waits for stores, which will show whether anything is lost.
     Deferred,
-    /// The view goes on from the folders.
+    /// The view is restored from the stores.
     Restored(Restored),
-    /// The view follows the one before.
+    /// The view continues the previous one.
     Continued {
         /// The members that count as lost.
         vanished: Vec<Member>,
-        /// Whether less than a majority goes on.
+        /// Whether less than a majority continues.
         after_loss: bool,
     },
 }
@@ -62,12 +66,13 @@ impl Losses {
         &self.reports
     }
 
-    /// The epoch of the loss because of which this node answers nobody.
+    /// The epoch of the loss for which this node refuses to serve.
     pub(super) fn refusing(&self) -> Option<Epoch> {
         self.refusing
     }
 
-    /// The members that will have vanished since the last complete barrier if `next` is installed, and where they ran.
+    /// The members that will have vanished since the last complete barrier if `next` is installed,
+    /// with their sites.
     pub(super) fn vanished_in(
         &self,
         facts: &Facts,
@@ -85,8 +90,8 @@ impl Losses {
         &self.handed_over
     }
 
-    /// Records that a member has handed over, and has named `epoch` in its farewell. A leaver that could not hand over counts as
-    /// lost: the node with the only other copy may be lost as well.
+    /// Records that a member has handed over, and has named `epoch` in its farewell. A leaver that
+    /// could not hand over counts as lost, since the node with the only other copy may be lost too.
     pub(super) fn on_hand_over(&mut self, facts: &Facts, from: &NodeId, epoch: Epoch) {
         self.handed_over.insert(from.clone());
         if epoch == facts.view.epoch || facts.planted.has(Defect::PartedBefore) {
@@ -103,15 +108,17 @@ impl Losses {
     pub(super) fn on_synced(&mut self, view: &View) {
         self.copies.complete(view);
         if view.tracks_losses() {
-            // The steps of the next vote tell this to the members that have not seen the barrier complete.
+            // The Paxos messages of the next vote carry this to the members that have not seen the
+            // barrier complete.
             self.handed_over.extend(view.leaving.iter().cloned());
         }
     }
 
-    /// The members of the installed `view` that `next` leaves out, each with whether it went without notice and so may come back.
+    /// The members of the installed `view` that are not in `next`, each with whether it went
+    /// without notice and so may return.
     ///
-    /// A node that leaves tells each linked node whether it leaves for good. If this node did not hear that, it expects nobody back:
-    /// the others did hear it.
+    /// A leaver informs every linked node whether it leaves permanently. If this node missed that
+    /// message, it does not expect the leaver back, and relies on the members that received it.
     pub(super) fn departures<'a>(
         &self,
         view: &'a View,
@@ -124,9 +131,10 @@ impl Losses {
 
     /// Judges which members count as lost if the view `next` replaces the installed one.
     ///
-    /// After a loss of the majority, only those are left out that said farewell in the very view that this node was in, after they
-    /// had handed over there. What such a leaver had, the others have as well, and it has served nobody since. A farewell from a
-    /// later view proves the opposite: the leaver went on without this node, and may have served.
+    /// After the loss of a majority, the only exempt members are those that handed over and sent
+    /// their farewell in the very view that this node was in. The others have such a leaver's data,
+    /// and it has served nothing since. A farewell from a later view proves the opposite: the
+    /// leaver continued without this node, and may have served.
     pub(super) fn toll_of(&self, facts: &Facts, health: &Health, next: &View) -> Toll {
         if next.cluster != facts.view.cluster {
             return Toll::Joined;
@@ -149,9 +157,10 @@ impl Losses {
         }
     }
 
-    /// Keeps a view that this node wishes for from losing what the missing disks have. A majority that knows which keys are concerned opens
-    /// an outage, unless the terms refuse; any other view waits for the stores. The proposer decides that, since no request must run in
-    /// between. `note` is that of its own store.
+    /// Amends a desired view so that it does not lose the data on the missing disks. A majority
+    /// that can identify the affected keys opens an outage, unless the cluster config refuses
+    /// losses. Any other view waits for the stores. The proposer decides this, since no request may
+    /// run in between. `note` is the manifest of its own store.
     pub(super) fn judge(
         &self,
         facts: &Facts,
@@ -203,7 +212,7 @@ impl Losses {
         next.after_loss()
     }
 
-    /// Books the toll of the view just installed, and reports a possible loss.
+    /// Applies the transition to the newly installed view, and reports a possible loss.
     pub(super) fn install(&mut self, facts: &Facts, toll: Toll, out: &mut Vec<Effect>) {
         let view = &facts.view;
         let is_judged = view.tracks_losses();
@@ -235,7 +244,7 @@ impl Losses {
         self.parted.clear();
     }
 
-    /// Reports the losses of a view or a note, unless this node reports them already.
+    /// Reports the losses recorded in a view or a manifest, unless this node reports them already.
     pub(super) fn recall(&mut self, noted: &[Loss], out: &mut Vec<Effect>) {
         for loss in noted {
             if !self.reports.contains(loss) {
@@ -244,7 +253,8 @@ impl Losses {
         }
     }
 
-    /// Refuses to found a cluster if an operator has yet to accept the loss of the `former` one. Returns whether it refuses.
+    /// Refuses to bootstrap a cluster if an operator has yet to accept the loss of the `former`
+    /// one. Returns whether it refuses.
     pub(super) fn refuse_founding(&mut self, facts: &Facts, former: Option<Epoch>) -> bool {
         let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
             && former > self.accepted
@@ -255,12 +265,14 @@ impl Losses {
         refuses
     }
 
-    /// Stops refusing, since this node follows a leader. The leader says whether there is a loss to accept.
+    /// Stops refusing, since this node now follows a leader. The leader decides whether there is a
+    /// loss to accept.
     pub(super) fn on_follow(&mut self) {
         self.refusing = None;
     }
 
-    /// Accepts the loss because of which this node, or a node linked with it, refuses to answer, or else the last one that it reports.
+    /// Accepts the loss for which this node or a linked node refuses to serve, or else the last
+    /// loss that this node reports.
     pub(super) fn accept(
         &mut self,
         facts: &Facts,
@@ -275,7 +287,8 @@ impl Losses {
         let result = match self.refusing.into_iter().chain(theirs).max().or(reported) {
             Some(epoch) => {
                 self.on_accepted(epoch);
-                // A node that does not get this message keeps refusing or reporting, and its operator can accept the loss there.
+                // A node that misses this message keeps refusing or reporting, and an operator can
+                // accept the loss on that node.
                 let all = facts.links.ids();
                 out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
                 Ok(())
@@ -294,7 +307,7 @@ impl Losses {
         }
     }
 
-    /// Keeps the reports and the operator's acceptance for the next life of this node.
+    /// Carries the reports and the operator's acceptance over to the next incarnation.
     pub(super) fn into_next_life(self) -> Self {
         Self {
             reports: self.reports,
@@ -303,17 +316,20 @@ impl Losses {
         }
     }
 
-    /// Whether `id`, which is not in the next view, left without a loss of data. A leaver that was alive until then had
-    /// handed over: the proposer saw the barrier complete, though this node may hear of that later than of the view.
+    /// Whether `id`, which is not in the next view, left without losing data. A leaver that was
+    /// alive until then had handed over: the proposer saw the barrier complete, although this node
+    /// may learn of the view before it learns of the barrier.
     ///
-    /// That is a guess: a leaver is also evicted if only other members miss it. A view that tracks losses has only one judge, who must know.
+    /// That is a heuristic: a leaver is also evicted if only other members suspect it. In a view
+    /// that tracks losses only the proposer judges, so it must be certain.
     fn left_well(&self, facts: &Facts, health: &Health, id: &NodeId) -> bool {
         let had_time = facts.synced || !facts.view.tracks_losses() && health.seems_alive(facts, id);
         self.handed_over.contains(id) || (facts.view.leaving.contains(id) && had_time)
     }
 
-    /// Reports a possible loss. There are two cases: all holders of a copy may have vanished since the last complete barrier,
-    /// or less than a majority goes on, and the others may have served without it.
+    /// Reports a possible loss in two cases: all holders of some copy may have vanished since the
+    /// last complete barrier, or less than a majority continues, and the others may have served
+    /// without it.
     fn report(
         &mut self,
         facts: &Facts,
@@ -324,7 +340,8 @@ impl Losses {
         let view = &facts.view;
         let after_loss = self.may_have_served(view, vanished, after_loss);
         let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
-        // Then the view would wait, unless its proposer knew of a barrier that this node has not heard of.
+        // With a real loss this view would wait for stores. So its proposer must know of a barrier
+        // that this node has not learnt of.
         let is_judged = refuses && view.has_folders();
         if vanished.is_empty()
             || is_judged
@@ -339,10 +356,12 @@ impl Losses {
         self.tell(view.epoch, self.copies.vanished().cloned().collect(), out);
     }
 
-    /// Whether the `vanished` may have served without the members of `next`, who go on without a majority if `after_loss`.
+    /// Whether the `vanished` may have served without the members of `next`, which continue without
+    /// a majority if `after_loss`.
     ///
-    /// They can have served only if they were half of the members, or more. With fewer, they needed the vote of a node that
-    /// handed over for a view without this one, and a leaver that has given such a vote says so: see `leave.rs`.
+    /// They can have served only if they were at least half of the members. Fewer would have needed
+    /// a leaver's vote for a view without this node, and a leaver reports such a vote in its
+    /// farewell: see `leave.rs`.
     fn may_have_served(&self, next: &View, vanished: &[Member], after_loss: bool) -> bool {
         let parted = self.parted.iter().filter(|id| !next.contains(id));
         let before = next.members.len() + vanished.len() + parted.count();

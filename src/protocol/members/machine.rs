@@ -1,8 +1,10 @@
-//! Holds the state of all rules, and lends each rule what it may touch.
+//! The membership state machine: holds the state of all rules, and lends each rule what it may
+//! touch.
 //!
-//! Only this file and its folder see the whole of [`Members`]. They call the rules in order, and carry out their decisions: `inputs`
-//! passes each input on, `views` leads from a wish to an install, `life` from the start of a life to its end, `folders` drives
-//! the disks, and `report` answers the driver's questions.
+//! Only this file and its submodules see the whole of [`Members`]. They call the rules in order,
+//! and carry out their decisions: `inputs` dispatches each input, `views` runs a view change from
+//! proposal to install, `life` runs the lifecycle of an incarnation, `folders` drives durability,
+//! and `report` answers the driver's queries.
 
 use super::admission::Admission;
 use super::connect::Connects;
@@ -41,7 +43,7 @@ mod report;
 mod tests;
 mod views;
 
-/// One node's membership machine. See the [module's documentation](super).
+/// One node's membership state machine. See the [module's documentation](super).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
     facts: Facts,
@@ -56,7 +58,7 @@ pub struct Members {
     turn: Turn,
     vote: Vote,
     outvoted: Option<Outvoted>,
-    /// Set while this node, which was voted out, writes its last cut.
+    /// Set while this node writes its last checkpoint after its eviction.
     evicted: Option<Evicted>,
     losses: Losses,
     outages: Outages,
@@ -73,11 +75,12 @@ pub struct Members {
     leave: Option<Leave>,
     disks: Disks,
     restore: Restore,
-    /// Whether this node has said farewell. It handles no input after that.
+    /// Whether this node has sent its farewell. It handles no input after that.
     stopped: bool,
 }
 
-/// A node that was voted out, and keeps its memory until the disk has it. If it was only paused, no other member may have its last changes.
+/// An evicted node that keeps its in-memory state until that is on disk. If the node was only
+/// paused, it may have the only copy of its last changes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Evicted {
     /// The view without this node.
@@ -87,8 +90,9 @@ struct Evicted {
 }
 
 impl Members {
-    /// A node that starts, alone. `cluster` names the cluster that it may found. `seed` must be different on each node: the
-    /// backoff of proposals and all random numbers of this node depend on it.
+    /// Creates a node in a view of its own. `cluster` is the id of the cluster that it may
+    /// bootstrap. `seed` must differ between nodes: the backoff of proposals and all random numbers
+    /// of this node depend on it.
     pub fn new(
         mut me: Member,
         cluster: ClusterId,
@@ -105,14 +109,16 @@ impl Members {
         Self::alone(Facts::new(me, cluster, timings), seed)
     }
 
-    /// Sets what this node knows at its start, from its configuration and from its last process.
+    /// Sets what this node knows at startup, from its configuration and the membership record of
+    /// its previous process.
     #[must_use]
     pub fn with_memory(mut self, memory: &Memory) -> Self {
         self.contacts.recall(self.facts.now, memory);
         self
     }
 
-    /// Gives this node a folder. This follows [`with_memory`](Self::with_memory): the folder names the cluster if the memory does not.
+    /// Gives this node a store. Call it after [`with_memory`](Self::with_memory): the store
+    /// identifies the cluster if the membership record does not.
     #[must_use]
     pub fn with_folder(mut self, folder: Folder) -> Self {
         let facts = &mut self.facts;
@@ -124,21 +130,22 @@ impl Members {
         self
     }
 
-    /// Sets for how long this node waits for a folder if the others have everything.
+    /// Sets the timeout for a missing store when the other stores have all the data.
     #[must_use]
     pub fn with_patience(mut self, patience: Millis) -> Self {
         self.restore.limits_mut().patience = Some(patience);
         self
     }
 
-    /// Sets after how long this node gives up missing stores although they are needed. By default only an operator does.
+    /// Sets the timeout after which this node gives up missing stores although they are needed. By
+    /// default only an operator gives them up.
     #[must_use]
     pub fn with_give_up_after(mut self, limit: Millis) -> Self {
         self.restore.limits_mut().give_up_after = Some(limit);
         self
     }
 
-    /// Sets what this node does after a possible loss. The default is to go on.
+    /// Sets what this node does after a possible loss. The default is to continue.
     #[must_use]
     pub fn with_on_possible_loss(mut self, on_possible_loss: OnPossibleLoss) -> Self {
         let facts = &mut self.facts;
@@ -148,21 +155,22 @@ impl Members {
         self
     }
 
-    /// Sets how many nodes begin a cluster, this one included, whatever their names are. 0: all nodes of the list begin it.
+    /// Sets how many nodes bootstrap a cluster, including this one, whatever their names. With 0,
+    /// bootstrap needs all listed nodes.
     #[must_use]
     pub fn with_begin(mut self, begin_with: usize) -> Self {
         self.roll_call.set_begin_with(begin_with);
         self
     }
 
-    /// Sets for how long this node remembers others that cannot be reached.
+    /// Sets how long this node remembers unreachable nodes.
     #[must_use]
     pub fn with_absence(mut self, absence: Millis) -> Self {
         self.contacts.set_absence(absence);
         self
     }
 
-    /// Breaks a rule on purpose; only builds with debug assertions have something to plant.
+    /// Plants a defect. Only builds with debug assertions have defects.
     #[doc(hidden)]
     pub fn plant(&mut self, planted: impl Into<Planted>) {
         self.facts.planted = planted.into();
@@ -171,7 +179,7 @@ impl Members {
         self.disks.plant(self.facts.planted);
     }
 
-    /// A life that knows nobody.
+    /// A new incarnation that knows no other node.
     fn alone(facts: Facts, seed: u64) -> Self {
         let mut lease = Lease::new(facts.me.id.clone());
         lease.install(Millis(0), &facts.view);

@@ -1,4 +1,4 @@
-//! The messages about the membership, as they travel from node to node.
+//! The membership's wire messages.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::protocol::load::NodeLoad;
 use crate::protocol::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// A message about the membership, from node to node.
+/// A membership message from one node to another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Msg {
     /// A heartbeat: the sender's epoch, its clock (echoed by the pong), and the members it cannot hear.
@@ -20,31 +20,34 @@ pub enum Msg {
         sent: Millis,
         /// Members of that view that the sender does not hear.
         unheard: Vec<NodeId>,
-        /// The answer to the receiver's last ping, if that could wait.
+        /// The piggybacked pong for the receiver's last ping, if that could be delayed.
         pong: Option<Pong>,
-        /// Whether the answer can wait for the receiver's own next ping.
+        /// Whether the receiver may piggyback the pong on its own next ping.
         can_wait: bool,
-        /// How far the sender's disk is, if any member has one.
+        /// The sender's checkpoint progress, if any member has a disk.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         disk: Option<Box<Progress>>,
         /// The load of the sender. The drivers add it and read it.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         load: Option<Box<NodeLoad>>,
     },
-    /// The answer to a ping that cannot wait.
+    /// The answer to a ping whose pong may not be delayed.
     Pong(Pong),
-    /// A step of the agreement on the view after `epoch`.
+    /// A Paxos message about the view after `epoch`.
     Agree {
         /// The epoch whose members decide.
         epoch: Epoch,
-        /// Identities that the sender knows to be dead (they never come back, so this may be passed on).
+        /// The incarnations that the sender knows to be dead. They never return, so this may be
+        /// gossiped.
         dead: Vec<NodeId>,
-        /// The identities in `dead` that had handed over their data before they ended, so that nothing is lost with them.
+        /// The incarnations in `dead` that handed over their data before they ended, so that
+        /// nothing is lost with them.
         handed_over: Vec<NodeId>,
-        /// The step.
+        /// The Paxos message.
         step: agreement::Msg,
     },
-    /// A decided view, for its members, for the evicted, and for a node that shows an older view.
+    /// A decided view. It is sent to its members, to the evicted, and to any node that shows an
+    /// older view.
     ViewIs {
         /// The view.
         view: View,
@@ -56,7 +59,7 @@ pub enum Msg {
         /// The sender's epoch.
         epoch: Epoch,
     },
-    /// The sender's account of itself, for a node that shares no view with it.
+    /// The sender's description of itself, for a node that shares no view with it.
     Greeting(Box<Greeting>),
     /// The sender follows the receiver, and asks to be admitted.
     Join {
@@ -69,19 +72,20 @@ pub enum Msg {
     Refused(Refusal),
     /// An operator has accepted all losses up to that epoch.
     LossAccepted {
-        /// The epoch in which the last of these losses was found.
+        /// The epoch in which the last of these losses was detected.
         epoch: Epoch,
     },
-    /// The sender stops for good.
+    /// The sender's incarnation is ending.
     Farewell {
-        /// The last epoch that the sender may have helped to begin without the receiver; else its installed epoch.
+        /// The epoch of a view without the receiver that the sender has voted for; otherwise the
+        /// sender's installed epoch.
         epoch: Epoch,
         /// Whether its last barrier was complete, so that nothing is lost with it.
         handed_over: bool,
-        /// Whether it will not come back, so that nobody waits for its name any more.
+        /// Whether it will never return, so that nobody needs to wait for its name.
         for_good: bool,
     },
-    /// The sender does not know a message of the receiver.
+    /// The sender does not know the kind of a message from the receiver.
     NotKnown(NotKnown),
 }
 
@@ -90,18 +94,19 @@ pub enum Msg {
 pub struct Pong {
     /// The epoch of the ping.
     pub epoch: Epoch,
-    /// The clock of the ping, unchanged.
+    /// The ping's send time, echoed unchanged.
     pub sent: Millis,
 }
 
 /// Why a node is not admitted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// A living member has that name.
+    /// A live member has that name.
     NameInUse,
-    /// This identity was evicted, or its name had a later life: it must come back with a greater incarnation.
+    /// This incarnation was evicted, or a later one of its name is known. The node must return with
+    /// a greater incarnation.
     Evicted {
-        /// The last life of that name that the sender knows of.
+        /// The last incarnation of that name that the sender knows.
         known: u64,
     },
 }
@@ -111,45 +116,47 @@ pub enum Refusal {
 pub enum Role {
     /// It is in no cluster, and has asked nobody to admit it.
     Looks,
-    /// It has asked that node to admit it. One life asks one node only.
+    /// It has asked this leader to admit it. An incarnation asks only one node.
     Follows(NodeId),
     /// It is in a cluster.
     Member,
 }
 
-/// A node's account of itself, for every linked node that shares no view with it.
+/// A node's description of itself, sent to every linked node that shares no view with it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Greeting {
-    /// Grows with each change, so that an outdated greeting is dropped.
+    /// Increases with each change, so that a stale hello is dropped.
     pub serial: u64,
     /// The role of the sender.
     pub role: Role,
     /// The sender's view, if it is a member.
     pub view: Option<View>,
-    /// The latest view that the sender has heard of.
+    /// The latest view that the sender knows of.
     pub latest: Option<Mark>,
-    /// Whether the sender would found a cluster, or go on with its own, if everybody followed it.
+    /// Whether the sender would bootstrap a cluster, or continue its own, if all known nodes
+    /// followed it.
     pub leads: bool,
-    /// The number of the sender's invitation, greater each time; 0 while a node is missing.
+    /// The number of the sender's invitation, which increases with each one; 0 while a node is
+    /// missing.
     pub invites: u64,
-    /// The last invitation that the sender has seen of each of its peers.
+    /// The last invitation that the sender has seen from each of its peers.
     pub seen: Vec<(NodeId, u64)>,
-    /// All nodes that the sender knows by name, in their last known lives.
+    /// All nodes that the sender knows by name, each in its last known incarnation.
     pub known: Vec<Member>,
-    /// Lives that an operator has declared gone for good.
+    /// The incarnations that an operator has declared gone permanently.
     pub forgotten: Vec<NodeId>,
-    /// The nodes that belong to the sender's cluster: an operator has told it to connect to them, or they were members, and did
-    /// not leave for good.
+    /// The nodes that belong to the sender's cluster: peers of a pending `connect`, and former
+    /// members that did not leave permanently.
     pub wants: Vec<NodeName>,
-    /// The sender answers nobody until an operator accepts the loss of that epoch.
+    /// The sender refuses to serve until an operator accepts the loss of this epoch.
     pub refuses: Option<Epoch>,
-    /// The names that an operator has given to the sender. A node of release 0.2.0 does not say which ones these are.
+    /// The names that an operator has given to the sender. Release 0.2.0 does not send them.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub listed: Option<Vec<NodeName>>,
-    /// The sender's folder, unless the sender is in a view that does not wait for folders.
+    /// The sender's store, unless the sender is in a view that does not wait for stores.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub folder: Option<Box<Folder>>,
-    /// The lives whose folders nobody waits for.
+    /// The incarnations whose stores are no longer awaited.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub unawaited: Vec<NodeId>,
 }

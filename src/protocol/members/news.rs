@@ -1,11 +1,12 @@
-//! Spreads decided views, and decides what a view of another node means for this one.
+//! Gossips decided views, and decides how this node reacts to another node's view.
 //!
-//! Rule: **News of views** (views).
+//! Rule: **Gossip** (views).
 //!
-//! A node that sees an earlier epoch shows its view, and a node that sees a later one asks for it. A member that hears that it was
-//! voted out asks for a confirmation before it gives up its data.
+//! A node that sees an earlier epoch sends its view, and a node that sees a later epoch requests
+//! that view. A member that learns of its eviction asks for confirmation before it drops its data.
 //!
-//! [`Outvoted`] owns the one view that this node has to repeat. The rule reads the facts, and returns a [`Verdict`].
+//! [`Outvoted`] owns the one view that this node has to retransmit. The rule reads the facts, and
+//! returns a [`Verdict`].
 
 use super::facts::Facts;
 use super::interface::{Effect, send};
@@ -15,27 +16,27 @@ use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
 
-/// What this node does about a view that another node shows.
+/// How this node reacts to a view received from another node.
 #[must_use]
 pub(super) enum Verdict {
     Ignore,
-    /// Show this node's own view, which is later.
+    /// Reply with this node's own view, which is later.
     Correct,
     /// Ask the sender to confirm the view.
     AskBack,
     Install,
-    /// End this life, which was voted out.
+    /// End this incarnation, which was evicted.
     Evicted,
 }
 
-/// Judges a view that another node shows. `asked` is the epoch in which this node asked for it, or 0. The error says why no correct
-/// node shows that view.
+/// Judges a view received from another node. `asked` is the epoch in which this node requested it,
+/// or 0. The error explains why the view is invalid.
 pub(super) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<Verdict, String> {
     sound::check_view(view)?;
     let (me, own) = (&facts.me.id, &facts.view);
     let admitted = view.contains(me);
-    // The members of a view without this node may have died since, and this node may have the only data that is left. So it gives
-    // up its data only when a running member confirms the view.
+    // The members of a view without this node may have died since, and this node may hold the only
+    // remaining data. So it drops its data only when a running member confirms the view.
     let confirmed = asked == own.epoch || facts.planted.has(Defect::NotAskedBack);
     Ok(match facts.role {
         Role::Looks if admitted => {
@@ -54,7 +55,8 @@ pub(super) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<Verdict,
     })
 }
 
-/// Whether a ping of `epoch` comes from a member with the same view. If not, this asks for the sender's view, or shows this node's.
+/// Whether a ping of `epoch` comes from a member with the same view. If not, requests the sender's
+/// view or sends this node's.
 pub(super) fn is_current_ping(
     facts: &Facts,
     from: &NodeId,
@@ -73,7 +75,8 @@ pub(super) fn is_current_ping(
     true
 }
 
-/// The same for a step of the agreement. An outsider has no vote, and is not shown the view: the answer to its pings does that.
+/// Like [`is_current_ping`], for a Paxos message. A non-member has no vote, and is not sent the
+/// view here: it gets the view in reply to its pings.
 pub(super) fn is_current_step(
     facts: &Facts,
     from: &NodeId,
@@ -89,22 +92,24 @@ pub(super) fn is_current_step(
     epoch == facts.view.epoch && is_member
 }
 
-/// Shows this node's view to a peer that asks for it in the epoch `asked`, if this node is a member.
+/// Sends this node's view to a peer that requested it in the epoch `asked`, if this node is a
+/// member.
 pub(super) fn on_view_wanted(facts: &Facts, from: &NodeId, asked: Epoch, out: &mut Vec<Effect>) {
     if facts.role == Role::Member {
         out.push(facts.view_is(from, asked));
     }
 }
 
-/// Tells the members of the installed view, and the newcomers, that `next` is decided.
+/// Announces the decided view `next` to the members of the installed view and to the newcomers.
 pub(super) fn announce(facts: &Facts, next: &View, out: &mut Vec<Effect>) {
     let joined = next.ids().filter(|id| !facts.view.contains(id));
     let all = facts.view.ids().chain(joined);
     show(next, all.filter(|id| **id != facts.me.id), out);
 }
 
-/// A view that this node has decided, and that leaves it out. The members that stay may hear of the decision only from this node,
-/// whose links end with its life. So this life goes on, and repeats the view, until one of them shows that view as well.
+/// A view that this node has decided, and that evicts this node. The remaining members may be able
+/// to learn of the decision only from this node, whose links end with its incarnation. So the
+/// incarnation stays up and retransmits the view, until one of them shows the same view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Outvoted(View);
 

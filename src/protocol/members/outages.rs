@@ -1,17 +1,20 @@
-//! Opens an [outage](crate::protocol::outage), takes its members back, and ends it. It also carries out `accept_loss` and `forget` for the
-//! losses that a view carries.
+//! Opens an [outage](crate::protocol::outage), takes the returning stores back, and ends it. Also
+//! carries out `accept_loss` and `forget` for the losses that a view carries.
 //!
-//! Rule: **Outages** (disks).
+//! Rule: **Outages** (durability).
 //!
-//! Invariant: the keys of an outage wait until their stores are back, or until an operator or an operator's option gives them up.
+//! Invariant: the keys of an outage stay unavailable until their stores are back, or until an
+//! operator or a configured timeout gives them up.
 //!
 //! - *The proposer opens the outage* in the view that evicts the members, so no request runs in between.
-//! - *No tombstone is dropped meanwhile*: see `disks/settling.rs`. So the missing stores revive nothing when they come back.
-//! - *A store comes back through a view that waits.* All members read their stores, and merge them as in a cold start: see `restore.rs`.
-//! - *If some stores stay away*, those that are back count as witnesses again after a minute. Their records must be on the other disks
-//!   by then, since each may be the only copy.
+//! - *No tombstone is dropped during an outage*: see `disks/settling.rs`. So the missing stores
+//!   revive no deleted actor when they return.
+//! - *A store returns through a waiting view.* All members read their stores, and merge them as in
+//!   a cold start: see `restore.rs`.
+//! - *If some stores stay away*, those that have returned count as witnesses again after a minute.
+//!   Their records must be on the other disks by then, since each may be the only copy.
 //!
-//! [`Outages`] owns the commands that wait, and since when this node knows each outage.
+//! [`Outages`] owns the pending commands, and the time at which this node learnt of each outage.
 
 use super::commands::Commands;
 use super::facts::Facts;
@@ -23,27 +26,28 @@ use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The pending commands and the times by which this node ends the outages of its view.
+/// The pending commands, and the start times of the timeouts that end the outages of this node's
+/// view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Outages {
     orders: Commands<Order>,
-    /// The first epoch of each outage, and when this node has learnt of it.
+    /// The first epoch of each outage, and when this node learnt of it.
     seen: Vec<(Epoch, Millis)>,
-    /// The last view that merged the stores, and when this node has learnt of it.
+    /// The last view that merged the stores, and when this node learnt of it.
     merged: (Epoch, Millis),
 }
 
-/// A command of an operator that the next view carries out.
+/// An operator's command that the next view carries out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Order {
-    /// End all outages and notices up to that epoch.
+    /// End all outages and loss reports up to this epoch.
     Accept(Epoch),
-    /// Wait no longer for the stores of these incarnations.
+    /// Stop waiting for the stores of these incarnations.
     Forget(Vec<NodeId>),
 }
 
 impl Outages {
-    /// Answers the command `token` as soon as a view has carried out the order.
+    /// Answers the command `token` as soon as a view has carried it out.
     pub(super) fn order(&mut self, facts: &Facts, order: Order, token: u64, out: &mut Vec<Effect>) {
         match self.orders.is_full() {
             true => out.push(answer(token, Err(Failure::Overtaken))),
@@ -51,12 +55,13 @@ impl Outages {
         }
     }
 
-    /// Whether only this node knows why the view should change.
+    /// Whether a command is pending. Only this node knows of it, so no other member will propose
+    /// the view.
     pub(super) fn has_orders(&self) -> bool {
         !self.orders.is_empty()
     }
 
-    /// Takes the view just installed.
+    /// Records the newly installed view, and answers the commands that it has carried out.
     pub(super) fn install(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         let (view, now) = (&facts.view, facts.now);
         let seen = |it: &Outage| (it.since, self.seen_at(it).unwrap_or(now));
@@ -72,13 +77,13 @@ impl Outages {
         self.orders.answer(|it| is_done(&it.about), &Ok(()), out);
     }
 
-    /// Fails the commands that have taken too long, since the `missing` nodes do not answer.
+    /// Fails the commands that have timed out because the `missing` nodes do not answer.
     pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
         let failure = Err(Failure::Waits(missing));
         self.orders.answer(|it| it.is_late(now), &failure, out);
     }
 
-    /// Fails all commands, since this incarnation ends.
+    /// Fails all commands, because this incarnation is ending.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
         self.orders.answer(|_| true, &Err(Failure::Overtaken), out);
     }
@@ -143,8 +148,9 @@ impl Order {
     }
 }
 
-/// The outage that begins with the view `next`. The `rankings` are those since the barrier of `base`, and `note` is the proposer's. None
-/// if the proposer cannot tell which keys are concerned.
+/// The outage that begins with the view `next`. The `rankings` are those since the barrier of
+/// `base`, and `note` is the proposer's manifest. None if the proposer cannot determine which keys
+/// are affected.
 pub(super) fn open<'a>(
     next: &View,
     (base, rankings): (Epoch, &[Ranking]),
@@ -169,7 +175,8 @@ pub(super) fn open<'a>(
         rankings: rankings.to_vec(),
         absent: vanished.map(absent).collect::<Option<_>>()?,
     };
-    // A member that has gone earlier may have the only durable copy of a key, unless the disks have had a base since.
+    // A member that left earlier may have the only durable copy of a key, unless a later view has
+    // become the base on the disks.
     let is_covered = |seat: &Seat| {
         next.members.iter().any(|it| it.folder == seat.folder)
             || outage.absent.iter().any(|it| it.folder == seat.folder)
@@ -178,7 +185,8 @@ pub(super) fn open<'a>(
     outage.narrowed().filter(|_| can_tell)
 }
 
-/// Whether `joiner` has a store that an outage misses. `shown` is that store, if the joiner has shown it.
+/// Whether `joiner` has a store that an outage is missing. `shown` is that store, if the joiner's
+/// hello included it.
 pub(super) fn is_missed(view: &View, joiner: &Member, shown: Option<&Folder>) -> bool {
     let mut absent = view.outages().iter().flat_map(|it| &it.absent);
     absent.any(|it| {
@@ -204,7 +212,7 @@ fn is_awaited(view: &View, absent: &Absent) -> bool {
     !absent.is_forgotten && !view.has_back(absent)
 }
 
-/// Whether a member has the store of that incarnation, with whatever is left in it.
+/// Whether a member has the store of the absent incarnation, whatever is left in it.
 fn has_store(view: &View, absent: &Absent) -> bool {
     view.members.iter().any(|it| it.folder == absent.folder)
 }

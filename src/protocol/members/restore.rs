@@ -1,29 +1,37 @@
-//! Brings a cluster back from its folders: after a stop of all, and when the memories may have lost something.
+//! Cold start: restores a cluster from its stores after a full shutdown or power loss, and when
+//! in-memory state may have been lost.
 //!
 //! ```text
-//!   founded, and a folder has been in the cluster ──┐
-//!   too many members vanish ────────────────────────┴─▶ the view waits ──▶ restored ──▶ barrier, as in any view
-//!                                                       answers nobody,    all members take their
-//!                                                       admits, reads      records at once
+//!   bootstrap, and a store ─────┐
+//!   has been in the cluster     ├─▶ the view waits ──▶ restored ──────────▶ barrier, as in
+//!   too many members vanish ────┘   serves nothing,    all members load     any view
+//!                                   admits, reads      records at once
 //! ```
 //!
-//! Rule: **Restore** (disks).
+//! Rule: **Cold start** (durability).
 //!
-//! A view that *waits* is agreed like any other, so a newcomer knows that it must not answer. The parts do not install it. Its members
-//! read their folders, and show them to each other in their greetings. When the [`Roll`] of these folders waits for nobody, a member
-//! proposes the view that goes on. If members brought their records one by one, the first two would answer with old states.
+//! A *waiting* view is agreed like any other, so a newcomer knows that it must not serve. The
+//! shards do not install it. Its members read their stores, and exchange the manifests in their
+//! hellos. When the [`Roll`] of these stores awaits no further store, a member proposes the
+//! restored view. If members loaded their records one by one, the first two would serve stale
+//! state.
 //!
-//! A linked node whose folder knows a later view than all members is admitted first. They may never have heard of it, if their disks were full.
+//! A linked node whose store knows a later view than all members is admitted first. The members may
+//! have no record of that view if their disks were full.
 //!
-//! A folder is waited for until an operator forgets its node. If the others have everything, they wait for [`PATIENCE`] only. This is
-//! so for one missing member, or for several that are known not to run: two may have gone on with a vote that a third has forgotten.
-//! Nodes that begin by number need no majority when that many are there: their platform has replaced the others, with their folders. If all
-//! members of the latest view are there, the other known nodes are waited for as long. Time never gives up a store that is needed, unless an
-//! operator has set a limit.
+//! A missing store is awaited until an operator forgets its node. If the other stores have all the
+//! data, the wait times out after [`PATIENCE`]. This applies to one missing member, or to several
+//! that are known not to be running: two running ones may have continued with a vote that a third
+//! has forgotten. With bootstrap by node count, no majority is needed once that many nodes are
+//! present: the platform has replaced the others, along with their stores. If all members of the
+//! latest view are present, the same timeout applies to the other known nodes. A store that is
+//! needed never times out, unless an operator has set a limit.
 //!
-//! A node that shows the folder of a former member has taken its place, whatever it is called now.
+//! A node that presents the store of a former member replaces that member, whatever its name is
+//! now.
 //!
-//! [`Restore`] owns whom nobody waits for, and who had which folder. [`Folders`] lists what the rule reads.
+//! [`Restore`] owns the set of stores that are no longer awaited, and which incarnation had which
+//! store. [`Folders`] lists what the rule reads.
 
 use std::collections::BTreeSet;
 
@@ -38,43 +46,43 @@ use crate::protocol::disks::{Absence, Folder, Roll};
 use crate::protocol::types::{ClusterId, FolderId, Millis, NodeId, NodeName, OnPossibleLoss};
 use crate::protocol::view::View;
 
-/// For how long the others wait for a member if they have everything.
+/// The default timeout for a missing member when the other stores have all the data.
 const PATIENCE: Millis = Millis(60_000);
 
-/// What a node remembers while it waits for folders. It outlasts a life. The sets have at most [`LINKS_MAX`] lives, and take no more
-/// beyond that.
+/// The state of a node that waits for stores. It outlives an incarnation. Each set holds at most
+/// [`LINKS_MAX`] incarnations, and ignores further ones.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Restore {
-    /// The lives whose folders nobody waits for.
+    /// The incarnations whose stores are no longer awaited.
     unawaited: BTreeSet<NodeId>,
-    /// Whether an operator has accepted the loss of all folders that are missing.
+    /// Whether an operator has accepted the loss of all missing stores.
     is_accepted: bool,
-    /// Since when the others have everything.
+    /// Since when the stores that are present have all the data.
     enough_since: Option<Millis>,
-    /// Which lives have shown which folders.
+    /// Which incarnations have presented which stores.
     holders: BTreeSet<(FolderId, NodeId)>,
-    /// Since when most members wait for stores that are needed.
+    /// Since when a majority has been waiting for stores that are needed.
     needed_since: Option<Millis>,
     limits: Limits,
 }
 
-/// For how long a node waits for missing stores.
+/// The timeouts for missing stores.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Limits {
-    /// The time that was configured in the place of [`PATIENCE`].
+    /// The configured override of [`PATIENCE`].
     pub(super) patience: Option<Millis>,
     /// After this time, stores are given up although they are needed. None unless an operator has set it.
     pub(super) give_up_after: Option<Millis>,
 }
 
 impl Limits {
-    /// For how long the others wait for a member if they have everything.
+    /// The timeout for a missing member when the other stores have all the data.
     pub(super) fn for_one_store(self) -> Millis {
         self.patience.unwrap_or(PATIENCE)
     }
 }
 
-/// The folders of this node and of the linked ones.
+/// The stores of this node and of the linked nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Folders<'a> {
     pub(super) facts: &'a Facts,
@@ -84,12 +92,13 @@ pub(super) struct Folders<'a> {
 }
 
 impl<'a> Folders<'a> {
-    /// The roll of all folders that this node sees, for that cluster.
+    /// The recovery plan for `cluster`, from all stores that this node sees.
     pub(super) fn roll_for(self, cluster: ClusterId) -> Roll<'a> {
         self.roll_where(cluster, |_, _| true)
     }
 
-    /// The same for this node's own cluster, or else for the latest that a folder names. None if no folder has been in it.
+    /// The recovery plan for this node's own cluster, or else for the latest cluster that a store
+    /// names. None if no store has been in that cluster.
     pub(super) fn roll(self) -> Option<Roll<'a>> {
         let marks = self.shown().filter_map(|(.., folder)| folder.note().mark());
         let cluster = match self.facts.role {
@@ -99,7 +108,7 @@ impl<'a> Folders<'a> {
         Some(self.roll_for(cluster)).filter(|roll| !roll.is_empty())
     }
 
-    /// The members of a waiting view that have not said yet what they have read.
+    /// The members of a waiting view that have not yet reported the result of reading their stores.
     pub(super) fn reading(self) -> impl Iterator<Item = &'a NodeId> {
         let Facts { me, view, .. } = self.facts;
         let with_folder = view.members.iter().filter(|it| it.folder.is_some());
@@ -111,7 +120,7 @@ impl<'a> Folders<'a> {
         })
     }
 
-    /// Whether a linked node of that name belongs to another cluster than this node.
+    /// Whether a linked node called `name` belongs to another cluster than this node.
     pub(super) fn is_foreign(self, name: &NodeName) -> bool {
         let own = self.contacts.latest();
         let named = self.greetings.iter().filter(|(id, _)| id.name == *name);
@@ -119,7 +128,7 @@ impl<'a> Folders<'a> {
         clusters.any(|(theirs, own)| theirs.cluster != own.cluster)
     }
 
-    /// The linked nodes of other names that have a copy of this node's store.
+    /// The linked nodes with other names that have a copy of this node's store.
     pub(super) fn twins(self) -> impl Iterator<Item = &'a NodeId> {
         let is_twin = move |(id, _, folder): &(&NodeId, _, &Folder)| {
             self.own.is_some_and(|own| own.id == folder.id) && id.name != self.facts.me.id.name
@@ -127,7 +136,7 @@ impl<'a> Folders<'a> {
         self.shown().filter(is_twin).map(|(id, ..)| id)
     }
 
-    /// Whether no living cluster is in sight, so that the folders may be needed.
+    /// Whether no running cluster is reachable, so that the stores may be needed.
     pub(super) fn are_needed(self) -> bool {
         let facts = self.facts;
         let own = self.contacts.latest().map(|latest| latest.cluster);
@@ -168,23 +177,23 @@ impl Restore {
         &mut self.limits
     }
 
-    /// The lives whose folders nobody waits for.
+    /// The incarnations whose stores are no longer awaited.
     pub(super) fn unawaited(&self) -> Vec<NodeId> {
         self.unawaited.iter().cloned().collect()
     }
 
-    /// Waits for the folders of these lives no longer.
+    /// Stops waiting for the stores of these incarnations.
     pub(super) fn forget(&mut self, lives: impl IntoIterator<Item = NodeId>) {
         let room = LINKS_MAX.saturating_sub(self.unawaited.len());
         self.unawaited.extend(lives.into_iter().take(room));
     }
 
-    /// Lets the view that waits go on with the folders that are there.
+    /// Lets the waiting view restore from the stores that are present.
     pub(super) fn accept(&mut self) {
         self.is_accepted = true;
     }
 
-    /// Takes the view just installed.
+    /// Resets the waits if the newly installed view does not wait for stores.
     pub(super) fn install(&mut self, view: &View, own: Option<&Folder>) {
         if !view.waits() {
             let seats = own.into_iter().flat_map(|own| &own.note().seats);
@@ -195,18 +204,19 @@ impl Restore {
         }
     }
 
-    /// The lives whose folders this node waits for, and why.
+    /// The incarnations whose stores this node waits for, and why.
     pub(super) fn awaited(&self, folders: Folders<'_>) -> Vec<(NodeId, Absence)> {
         let roll = folders.are_needed().then(|| folders.roll()).flatten();
         roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll))
     }
 
-    /// Whether [`give_up`](Self::give_up) will end the wait for folders, if nothing changes.
+    /// Whether [`give_up`](Self::give_up) will end the wait for stores if nothing changes.
     pub(super) fn runs_out(&self) -> bool {
         self.enough_since.is_some()
     }
 
-    /// Whether only an operator can end the wait of the view, or the return of members that were lost while others ran.
+    /// Whether the view's wait can end only through an operator, or through the return of members
+    /// that were lost while others ran.
     pub(super) fn refuses(&self, folders: Folders<'_>) -> bool {
         let refuses = |roll: Roll<'_>| {
             roll.is_lossy() && (roll.has_survivor() || self.awaited_in(&roll).is_empty())
@@ -218,7 +228,7 @@ impl Restore {
             && folders.roll().is_some_and(refuses)
     }
 
-    /// The view that goes on from the folders, if the installed one waits for nobody any more.
+    /// The restored view, once the installed view awaits no further store.
     pub(super) fn next_view(&self, folders: Folders<'_>, dice: u64) -> Option<View> {
         let Facts {
             me, view, planted, ..
@@ -242,8 +252,9 @@ impl Restore {
         Some(next)
     }
 
-    /// The lives that have been waited for long enough. Nobody waits for their folders from now on. `are_all_there`: whether the view
-    /// has as many members as there can be. `unmet` are the known nodes without a link that a founder has to ask.
+    /// Returns the incarnations whose timeout has expired, and stops waiting for their stores.
+    /// `are_all_there`: whether the view has as many members as can exist. `unmet` are the known
+    /// nodes without a link that a bootstrap leader has to ask.
     pub(super) fn give_up(
         &mut self,
         folders: Folders<'_>,
@@ -293,7 +304,8 @@ impl Restore {
         lives
     }
 
-    /// The lives whose folders a newcomer has under another name. They are over, unless this node still hears them.
+    /// The incarnations whose stores a newcomer has under another name. They count as ended, unless
+    /// this node still hears them.
     pub(super) fn replaced(&mut self, folders: Folders<'_>, health: &Health) -> Vec<NodeId> {
         let facts = folders.facts;
         let shown = folders.shown().filter(|(_, it, _)| it.role != Role::Member);
@@ -328,8 +340,9 @@ impl Restore {
         let awaited = roll.awaited().into_iter();
         let mut awaited = Vec::from_iter(awaited.map(|(seat, why)| (seat.life.clone(), why)));
         awaited.retain(|(life, _)| !is_forgotten(life));
-        // An operator who forgets a node has accepted the loss, so the outdated stores need no word of their own. Nor is
-        // the operator asked while a node is missing, which may bring everything.
+        // An operator who forgets a node has accepted the loss, so the outdated stores need no
+        // separate confirmation. Nor is the operator asked while a node is missing, since it may
+        // bring all the data.
         let outdated = roll.outdated();
         let mut lives = outdated.iter().map(|(life, _)| (*life).clone());
         if outdated.is_empty()
@@ -345,7 +358,7 @@ impl Restore {
     }
 }
 
-/// The lives of that name that a note remembers, or that show an outdated store.
+/// The incarnations of `name` that a manifest records, or that present an outdated store.
 pub(super) fn lives_of(folders: Folders<'_>, name: &NodeName) -> Vec<NodeId> {
     let roll = folders.roll();
     let seats = roll.iter().flat_map(Roll::seats).map(|seat| &seat.life);
@@ -354,7 +367,7 @@ pub(super) fn lives_of(folders: Folders<'_>, name: &NodeName) -> Vec<NodeId> {
     lives.cloned().collect()
 }
 
-/// Whether the sender has greeted in that view. What it has said before may be outdated.
+/// Whether the hello was sent in `view`. An earlier hello may be stale.
 fn is_in(view: &View, greeting: &Greeting) -> bool {
     let theirs = greeting.view.as_ref();
     theirs.is_some_and(|theirs| theirs.mark() == view.mark())

@@ -1,8 +1,10 @@
-//! Tells the driver until when this node may answer clients: while it has a lease, company, and no loss that it refuses.
+//! Notifies the driver until when this node may answer clients: while it has a lease, is not alone,
+//! and refuses no loss.
 //!
 //! Rule: **Serving** (lease).
 //!
-//! [`Serving`] owns the time that the driver was told last. It reads the facts and the lease.
+//! [`Serving`] owns the deadline that was last sent to the driver. It reads the facts and the
+//! lease.
 
 use super::facts::Facts;
 use super::interface::Effect;
@@ -20,7 +22,7 @@ impl Serving {
         self.until
     }
 
-    /// Tells the driver the end of the lease, if it has changed.
+    /// Sends the end of the lease to the driver, if it has changed.
     pub(super) fn update(
         &mut self,
         facts: &Facts,
@@ -28,8 +30,9 @@ impl Serving {
         refuses_loss: bool,
         out: &mut Vec<Effect>,
     ) {
-        // A node that is alone answers nobody, whatever its lease. It has no keepers, and a part that has not heard yet that its
-        // life is over must not answer under the lease of the next life.
+        // A node that is alone does not serve, whatever its lease. It has no keepers, and a shard
+        // that has not yet learnt that its incarnation ended must not serve under the lease of the
+        // next incarnation.
         let until = match facts.view.members.len() {
             1 => Millis(0),
             _ if refuses_loss => Millis(0),

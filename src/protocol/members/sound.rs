@@ -1,8 +1,9 @@
-//! Checks what other nodes say against limits that no correct node exceeds.
+//! Validates membership messages from peers against limits that no correct node exceeds.
 //!
-//! Rule: **Sound messages** (views).
+//! Rule: **Membership validation** (views).
 //!
-//! The checks have no state. Each error goes to an operator's log, and says what arrived and what was expected.
+//! The checks are stateless. Each error goes to the operator's log, and states what arrived and
+//! what was expected.
 
 use super::messages::Greeting;
 use crate::protocol::agreement;
@@ -15,14 +16,15 @@ use crate::protocol::view::{LOSSES_MAX, View};
 /// The most members of a view. A larger view is refused, and nobody is admitted to a full one.
 pub(super) const VIEW_MAX: usize = 1024;
 
-/// The most links. Further ones are hung up.
+/// The most links. Further ones are closed.
 pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
 
-/// The greatest incarnation that is accepted: the ids of requests have enough bits for it (`ring/issuer.rs`), until the year 2255.
-/// Each next life needs a greater number, so some must be left above.
+/// The greatest incarnation that is accepted. Request ids have enough bits for it
+/// (`ring/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so headroom
+/// must remain above it.
 pub(super) const INCARNATION_MAX: u64 = LIFE_MAX / 2;
 
-/// Views from this epoch on are refused: no honest cluster gets there.
+/// Views from this epoch on are refused: no correct cluster reaches it.
 pub(super) const EPOCH_MAX: u64 = 1 << 48;
 
 /// Checks that a view is well-formed and within the limits. Its members are sorted, one per name, only members are leaving, and
@@ -98,7 +100,8 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
     view.ids().try_for_each(|id| check_life("a view", id))
 }
 
-/// Checks the losses and outages of a view or a note of that `epoch`. A member keeps them, and looks at them for each key.
+/// Checks the losses and outages of a view or a manifest of `epoch`. They must be bounded, since a
+/// member keeps them and consults them for each key.
 fn check_losses(epoch: Epoch, losses: &[Loss], outages: &[Outage]) -> Result<(), String> {
     let is_sound = |outage: &Outage| {
         let is_small = |it: &Ranking| it.members.len() <= VIEW_MAX && it.backups < VIEW_MAX as u64;
@@ -154,7 +157,7 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
     check_view(view)
 }
 
-/// Checks the lists, the lives and the view in a greeting.
+/// Checks the lists, the incarnations and the view in a hello.
 pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
     let folder = greeting.folder.as_deref();
     let seats = folder.map_or(&[][..], |folder| &folder.note().seats);
@@ -209,7 +212,7 @@ fn check_life(message: &str, id: &NodeId) -> Result<(), String> {
     Ok(())
 }
 
-/// The first two neighbouring keys that do not ascend.
+/// The first pair of adjacent keys that is not strictly ascending.
 fn first_unsorted<T, K: Ord>(items: &[T], key: fn(&T) -> &K) -> Option<(&K, &K)> {
     let mut pairs = items.windows(2).map(|pair| (key(&pair[0]), key(&pair[1])));
     pairs.find(|(a, b)| a >= b)

@@ -1,14 +1,16 @@
-//! How a cluster takes over other settings: the members are restarted with them, one after the other.
+//! Changes the cluster config through a rolling restart: the members are restarted with the new
+//! settings, one after the other.
 //!
-//! The view says which [`Terms`] are in force, and each member says which ones it was started with. When all active members were
-//! started with the same other terms, the next view has them. It changes nothing else, and is proposed only when all copies are in
-//! place: then every member has installed the view before, and knows how long its promises under the old terms last (see
-//! [`Lease::install`](crate::protocol::lease::Lease::install)). A newcomer knows only the view that admits it, so that view must
-//! not change them.
+//! The view carries the [`Terms`] in force, and each member carries the config that it was started
+//! with. When all active members were started with the same new config, the next view adopts it.
+//! That view changes nothing else, and is proposed only when all copies are in place. By then every
+//! member has installed the previous view, and knows how long its promises under the old config
+//! last (see [`Lease::install`](crate::protocol::lease::Lease::install)). A newcomer knows only the
+//! view that admits it, so that view must not change the config.
 //!
-//! Rule: **Terms** (views).
+//! Rule: **Cluster config** (views).
 //!
-//! [`InForce`] owns the settings that this node keeps to. It touches nothing else.
+//! [`InForce`] owns the settings that this node applies. It touches nothing else.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,19 +18,21 @@ use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Millis, OnPossibleLoss, Terms};
 use crate::protocol::view::View;
 
-/// The timings of one node, in milliseconds. The members of a cluster keep to the lease and the promise that all of them were
-/// started with last.
+/// The heartbeat, lease and failure detection timings of one node, in milliseconds. `lease` and
+/// `promise` are cluster-wide: new values take effect once all members have been started with them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Timings {
-    /// How often every member is pinged.
+    /// The interval at which every member is pinged.
     pub heartbeat: Millis,
     /// How long a pong counts for the pinger, from when its ping was sent.
     pub lease: Millis,
-    /// How long the ponger promises not to vote the pinger out; longer than `lease`, for clocks that drift.
+    /// How long the ponger promises not to vote the pinger out. Longer than `lease`, to allow for
+    /// clock drift.
     pub promise: Millis,
-    /// How long a member may be silent until it is suspected.
+    /// The failure detector's timeout: how long a member may be silent before it is suspected.
     pub suspicion: Millis,
-    /// How long a proposer waits for answers before it tries again, plus up to two thirds of this time at random.
+    /// How long a proposer waits for answers before it retries. Random jitter adds up to two thirds
+    /// of this time.
     pub retry: Millis,
 }
 
@@ -45,7 +49,7 @@ impl Default for Timings {
     }
 }
 
-/// The settings that this node keeps to.
+/// The settings that this node applies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct InForce {
     started: Timings,
@@ -55,7 +59,7 @@ pub(super) struct InForce {
 }
 
 impl InForce {
-    /// The settings of a node that is in no cluster: its `own`.
+    /// The settings of a node that is in no cluster, which uses its `own` config.
     pub(super) fn new(started: Timings, own: Terms) -> Self {
         Self {
             started,
@@ -74,7 +78,7 @@ impl InForce {
         &self.timings
     }
 
-    /// How many backups of every server are in place.
+    /// How many backups of every actor are in place.
     pub(super) fn backups(&self) -> usize {
         self.backups
     }
@@ -83,14 +87,16 @@ impl InForce {
         self.on_possible_loss
     }
 
-    /// Keeps to the terms of the view just installed. `same_line`: whether it follows the view before.
+    /// Applies the cluster config of the newly installed view. `same_line`: whether it belongs to
+    /// the same cluster as the previous view.
     pub(super) fn install(&mut self, view: &View, same_line: bool, own: Terms, planted: Planted) {
         let terms = match planted.has(Defect::OwnTerms) {
             true => own,
             false => view.terms,
         };
         let started = self.started;
-        // The lease needs three heartbeats, and no member is suspected before its lease ends, whatever this node was started with.
+        // Whatever this node was started with, a lease must span three heartbeats, and no member is
+        // suspected before its lease ends.
         self.timings = Timings {
             heartbeat: started.heartbeat.min(Millis(terms.lease.0.div_ceil(3))),
             lease: terms.lease,
@@ -106,13 +112,13 @@ impl InForce {
         };
     }
 
-    /// Counts on the backups that `view` wants, since they are in place.
+    /// Adopts the number of backups of `view`, now that they are in place.
     pub(super) fn on_synced(&mut self, view: &View) {
         self.backups = view.terms.backups as usize;
     }
 }
 
-/// The next view if the cluster is to have other terms.
+/// The next view, if the cluster config is due to change.
 pub(super) fn next_view(view: &View, synced: bool) -> Option<View> {
     let terms = view.wanted_terms().filter(|_| synced)?;
     Some(View {

@@ -1,4 +1,5 @@
-//! The fixture that the tests of all rules share: a [`Net`] of several machines, or one machine [`Alone`].
+//! The fixture that the tests of all rules share: a [`Net`] of several state machines, or a single
+//! one, [`Alone`].
 
 pub(super) use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,7 @@ pub(crate) fn witness(net: &mut Net, gone: usize, places: &[usize]) {
     }
 }
 
-/// `n` nodes that were given one list of all, and know nothing else.
+/// `n` nodes that each have a list of all, and know nothing else.
 pub(crate) fn listed(n: usize) -> Net {
     let mut net = Net::new(n);
     net.sims.iter_mut().for_each(|sim| sim.list(n));
@@ -39,7 +40,7 @@ pub(crate) fn refuse(sim: &mut Sim) {
     sim.node = node.with_on_possible_loss(OnPossibleLoss::Refuse);
 }
 
-/// Five nodes that refuse to go on after a loss.
+/// Five nodes that refuse to serve after a possible loss.
 pub(crate) fn five_that_refuse() -> Net {
     let mut net = Net::new(5);
     net.sims.iter_mut().for_each(refuse);
@@ -88,7 +89,7 @@ pub(crate) fn mark(cluster: u64, epoch: u64) -> Mark {
     }
 }
 
-/// The node a, which has just started again, and remembers a cluster of itself and b.
+/// The node a, which has just restarted, and remembers a cluster of itself and b.
 pub(crate) fn back(planted: impl Into<Planted>) -> Alone {
     let mut a = Alone::listed(0, planted);
     let memory = Memory {

@@ -1,14 +1,16 @@
-//! Decides when this node proposes its wish, so that proposers do not outbid each other for ever.
+//! Decides when this node proposes its desired view. Backoff by rank and jitter keep duelling
+//! proposers from outbidding each other for ever (livelock).
 //!
 //! Rule: **Proposer's turn** (views).
 //!
 //! ```text
-//!   the wish arises ───────────────────┐
-//!                                      ├─ the later ─▶ + rank × retry: propose ─▶ + retry + jitter: try again ─▶ …
-//!   a rival was last seen ─▶ + retry ──┘
+//!   a view is desired ──────────┐
+//!                               ├─ the later ─▶ + rank × retry ─▶ + retry + jitter ─▶ …
+//!   rival last seen ─▶ + retry ─┘               propose           try again
 //! ```
 //!
-//! [`Turn`] owns these times. It reads the facts and the agreement, rolls the dice, and returns a [`Move`].
+//! [`Turn`] owns these times. It reads the facts and the agreement, draws the jitter from the RNG,
+//! and returns a [`Move`].
 
 use super::dice::Dice;
 use super::facts::Facts;
@@ -21,7 +23,7 @@ use crate::protocol::view::View;
 pub(super) enum Move {
     /// Begin a proposal under a new ballot.
     Propose(View),
-    /// Send the proposal again to the members that have not answered.
+    /// Retransmit the proposal to the members that have not answered.
     Resend,
     /// Give up the proposal, if there is one.
     Abandon,
@@ -30,16 +32,16 @@ pub(super) enum Move {
 /// The times that decide when this node proposes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Turn {
-    /// Since when this node wishes for another view.
+    /// Since when this node has wanted a view change.
     wishing_since: Option<Millis>,
     /// When the last Prepare or Accept of another proposer arrived.
     rival_seen: Option<Millis>,
-    /// When this node tries its own proposal again.
+    /// When this node retries its own proposal.
     retry_at: Millis,
 }
 
 impl Turn {
-    /// The move that is due if this node has that `wish`.
+    /// The move that is due, given this node's desired view.
     #[must_use]
     pub(super) fn next_move(
         &mut self,
@@ -60,7 +62,7 @@ impl Turn {
             let others = Millis(retry.0.saturating_mul(wish.rank as u64));
             (start + others, Move::Propose(wish.view))
         } else if agreement.wish() != Some(&wish.view) {
-            // The wish has changed, and the old proposal would evict the wrong member.
+            // The desired view has changed, and the old proposal would evict the wrong member.
             (now, Move::Propose(wish.view))
         } else if agreement.outbid() {
             (self.retry_at, Move::Propose(wish.view))
@@ -74,7 +76,7 @@ impl Turn {
         Some(next)
     }
 
-    /// Notes whether the step of another member shows that it proposes.
+    /// Records the time if a Paxos message shows that its sender is proposing.
     pub(super) fn on_step(&mut self, now: Millis, step: &agreement::Msg) {
         match step {
             agreement::Msg::Prepare { .. } | agreement::Msg::Accept { .. } => {
@@ -84,7 +86,7 @@ impl Turn {
         }
     }
 
-    /// Begins a new view, in which nobody has wished or proposed yet.
+    /// Resets the times for a new view, in which nobody has proposed yet.
     pub(super) fn install(&mut self) {
         (self.wishing_since, self.rival_seen) = (None, None);
     }

@@ -1,10 +1,10 @@
-//! Takes part in the agreement on the next view, under the guard of the lease: a vote waits until the promises to the members that
-//! it evicts have run out.
+//! Runs Paxos for the next view, guarded by the lease: a vote waits until the lease promises to the
+//! members that it evicts have expired.
 //!
 //! Rule: **Guarded vote** (views).
 //!
-//! [`Vote`] owns the agreement of one epoch, and the step that waits. [`Voter`] lists what the rule may touch. It installs nothing,
-//! but returns the decided view.
+//! [`Vote`] owns the agreement of one epoch, and the deferred Paxos message (a *step*). [`Voter`]
+//! lists what the rule may touch. It returns the decided view, and installs nothing.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,17 +18,17 @@ use crate::protocol::lease::Lease;
 use crate::protocol::types::{Millis, NodeId};
 use crate::protocol::view::View;
 
-/// The steps that have yet to reach this node's own agreement, each with its sender.
+/// The steps yet to be delivered to this node's own agreement, each with its sender.
 type Steps = VecDeque<(NodeId, agreement::Msg)>;
 
-/// This node's share in the decision on the view after the installed one.
+/// This node's state in the vote on the view after the installed one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Vote {
     agreement: Agreement,
     deferred: Option<Deferred>,
 }
 
-/// A step that waits for the lease.
+/// A step that is deferred until the lease allows it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Deferred {
     at: Millis,
@@ -54,7 +54,7 @@ impl Vote {
         &self.agreement
     }
 
-    /// Whether a step waits for the lease.
+    /// Whether a step is deferred until the lease allows it.
     pub(super) fn is_waiting(&self) -> bool {
         self.deferred.is_some()
     }
@@ -64,7 +64,8 @@ impl Vote {
         self.agreement.let_survivors_decide(everybody_follows);
     }
 
-    /// Keeps a step until the lease allows it. Of several steps, only the one with the highest ballot is kept.
+    /// Defers a step until the lease allows it. Of several steps, only the one with the highest
+    /// ballot is kept.
     fn defer(&mut self, at: Millis, from: &NodeId, step: &agreement::Msg) {
         let ballot = |step: &agreement::Msg| match step {
             agreement::Msg::Prepare { ballot, .. }
@@ -91,7 +92,7 @@ pub(super) struct Voter<'a> {
     pub(super) vote: &'a mut Vote,
     pub(super) lease: &'a mut Lease,
     pub(super) facts: &'a Facts,
-    /// The dead members that had handed over. Each step tells of them.
+    /// The dead members that had handed over. Every outgoing step carries them.
     pub(super) handed_over: &'a BTreeSet<NodeId>,
     pub(super) out: &'a mut Vec<Effect>,
 }
@@ -105,7 +106,8 @@ impl Voter<'_> {
     /// Counts the votes again, since fewer may be a quorum after a death.
     pub(super) fn on_death(&mut self) -> Option<View> {
         let (agreement, mut effects) = (&mut self.vote.agreement, Vec::new());
-        // This node has to find out again whether everybody follows it: the dead node may begin another life.
+        // Whether all known nodes follow must be established again: the dead node may begin a new
+        // incarnation.
         agreement.let_survivors_decide(false);
         agreement.reconsider(self.facts.dead.ids(), &mut effects);
         self.perform(effects)
@@ -122,7 +124,7 @@ impl Voter<'_> {
         self.perform(effects)
     }
 
-    /// Tries the step that waits for the lease again, unless it is so old that its proposer may have given it up.
+    /// Retries the deferred step, unless it is so old that its proposer may have abandoned it.
     pub(super) fn retry_deferred(&mut self) -> Option<View> {
         let Deferred { at, from, step } = self.vote.deferred.take()?;
         if self.facts.now - at >= self.facts.timings().suspicion {
@@ -131,7 +133,8 @@ impl Voter<'_> {
         self.receive(Steps::from([(from, step)]), at)
     }
 
-    /// Handles these steps, and all steps that this node then sends to itself. `at` is when the first step arrived.
+    /// Handles `steps`, and all steps that this node then sends to itself. `at` is when the first
+    /// step arrived.
     fn receive(&mut self, mut steps: Steps, at: Millis) -> Option<View> {
         let (now, dead) = (self.facts.now, self.facts.dead.ids());
         while let Some((from, step)) = steps.pop_front() {
@@ -193,9 +196,10 @@ impl Voter<'_> {
         }
     }
 
-    /// Whether to ignore a Prepare that evicts this node. The members that stay should be a quorum without it. If they are
-    /// not, one of them has just died, and with the vote of this node the cluster would lose two nodes instead of one. A
-    /// leaver votes once it has handed over. An Accept is never ignored, since its view may be decided already.
+    /// Whether to ignore a Prepare that evicts this node. The remaining members should be a quorum
+    /// without it. If they are not, one of them has just died, and with this node's vote the
+    /// cluster would lose two nodes instead of one. A leaver votes once it has handed over. An
+    /// Accept is never ignored, since its view may be decided already.
     fn is_against_me(&self, step: &agreement::Msg) -> bool {
         let has_handed_over =
             self.facts.view.leaving.contains(&self.facts.me.id) && self.facts.synced;
@@ -209,7 +213,8 @@ impl Voter<'_> {
         }
     }
 
-    /// Stops the pongs to the members that a proposal evicts for a while, so that the promises to them run out.
+    /// Withholds pongs for a while from the members that a proposal evicts, so that the lease
+    /// promises to them expire.
     fn withhold_for(&mut self, step: &agreement::Msg) {
         let until = self.facts.now + self.facts.timings().suspicion;
         match step {

@@ -1,12 +1,13 @@
-//! Chooses the view that this node wishes for next.
+//! Chooses the desired view: the next membership change that this node wants to propose.
 //!
 //! Rule: **Next view** (views).
 //!
-//! The most urgent change comes first: evict failed members, drop leavers that have handed over, take over other terms, admit a
-//! joiner, go on from the folders, end a loss or an outage, mark this node as leaving, and at last change nothing but the epoch.
+//! Changes in order of priority: evict failed members, drop leavers that have handed over, change
+//! the cluster config, admit a joiner, restore from the stores, end a loss or an outage, mark this
+//! node as leaving, and last, advance only the epoch.
 //!
-//! [`Wishes`] owns what it has to remember during one view. It reads the facts, the health of the members, and the [`Needs`] of the
-//! other rules.
+//! [`Wishes`] owns the state that this choice needs within one view. It reads the facts, the
+//! failure detector, and the [`Needs`] of the other rules.
 
 use super::dice::Dice;
 use super::facts::Facts;
@@ -23,7 +24,7 @@ pub(super) struct Wish {
     pub(super) rank: usize,
 }
 
-/// What the other rules need of the next view.
+/// What the other rules need from the next view.
 pub(super) struct Needs<'a> {
     /// The node to admit.
     pub(super) joiner: Option<&'a Member>,
@@ -31,33 +32,36 @@ pub(super) struct Needs<'a> {
     pub(super) leaves: bool,
     /// Whether this node has voted. Without a decision it can neither pong nor serve, so it forces one.
     pub(super) has_voted: bool,
-    /// The [`epoch_after_loss`], if everybody follows this node, so that it may go on without a majority.
+    /// The [`epoch_after_loss`], if all known nodes follow this node, so that it may continue
+    /// without a majority.
     pub(super) after_loss: Option<Epoch>,
-    /// The view that goes on from the folders, if the installed one waits for nobody any more.
+    /// The restored view, once the installed view awaits no further store.
     pub(super) restored: Option<View>,
     /// The view in which a loss or an outage changes.
     pub(super) recovered: Option<View>,
-    /// Whether an operator has asked this node for that view, so that no other member proposes it.
+    /// Whether an operator's command on this node asks for `recovered`, so that no other member
+    /// will propose it.
     pub(super) is_ordered: bool,
 }
 
-/// What has happened in the installed view that bears on the next one.
+/// The events in the installed view that affect the choice of the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Wishes {
-    /// Whether a part of this node wants the next view, whoever is a member.
+    /// Whether a shard of this node wants a new epoch, even with the same members.
     renews: bool,
     /// When this node last heard too few members for a quorum.
     last_without_quorum: Option<Millis>,
 }
 
 impl Wishes {
-    /// Records that a part wants a view after `epoch`.
+    /// Records that a shard wants a view after `epoch`.
     pub(super) fn renew(&mut self, facts: &Facts, epoch: Epoch) {
         self.renews |= epoch == facts.view.epoch;
     }
 
-    /// The most urgent change, if the members that hear each other are a quorum and can decide it. If they are not, this node wishes
-    /// to go on without a majority once everybody follows it.
+    /// The most urgent change, if the members that hear each other are a quorum and can decide it.
+    /// Otherwise the desired view continues without a majority, once all known nodes follow this
+    /// node.
     pub(super) fn choose(&mut self, facts: &Facts, health: &Health, needs: &Needs) -> Option<Wish> {
         let view = &facts.view;
         if !facts.is_quorum(view.ids().filter(|id| health.seems_alive(facts, id))) {
@@ -99,9 +103,11 @@ impl Wishes {
         }
     }
 
-    /// The view without `out`, unless it is too early for it. The view admits `joiner` if this is the next life of a dead member.
+    /// The view without `out`, unless it is too early to evict. The view also admits `joiner` if
+    /// that is the next incarnation of a dead member.
     fn eviction(&self, facts: &Facts, out: &[NodeId], joiner: Option<&Member>) -> Option<View> {
-        // After a partition the links come back one by one: a member that is not linked yet may well be alive.
+        // After a partition the links return one by one, so a member that is not linked yet may
+        // well be alive.
         let is_recent = |last| facts.now - last < facts.timings().suspicion;
         let is_healing = self.last_without_quorum.is_some_and(is_recent);
         if is_healing && !out.iter().all(|id| facts.dead.contains(id)) {
@@ -109,8 +115,9 @@ impl Wishes {
         }
         let mut dead = out.iter().filter(|id| facts.dead.contains(id));
         let joiner = joiner.filter(|joiner| dead.any(|id| id.name == joiner.id.name));
-        // If this turns out to be a loss that an operator must accept, a newcomer would not know of it, and answer clients.
-        // And it would empty its folder before the other disks have what its last life had.
+        // If this turns out to be a loss that an operator must accept, a newcomer would not know of
+        // it, and would answer clients. It would also clear its store before the other disks have
+        // the data of its previous incarnation.
         let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
             && joiner.is_none_or(|joiner| joiner.folder.is_none())
             && !facts.view.waits()
@@ -120,7 +127,8 @@ impl Wishes {
     }
 }
 
-/// The epoch in which the survivors go on without a majority. It is later than any that the dead can have decided.
+/// The epoch in which the survivors continue without a majority. It is later than any that the dead
+/// can have decided.
 pub(super) fn epoch_after_loss(facts: &Facts, greetings: &Greetings, dice: &Dice) -> Epoch {
     let heard = greetings.iter().filter_map(|(_, greeting)| greeting.latest);
     let ours = heard.filter(|latest| latest.cluster == facts.view.cluster);

@@ -1,4 +1,5 @@
-//! Tests whom a member admits, and that a newcomer costs the members no pause, whomever it can reach.
+//! Tests whom a member admits, and that a newcomer never pauses the cluster, whichever members it
+//! can reach.
 
 use crate::protocol::members::tests::*;
 
@@ -109,7 +110,8 @@ fn a_restarted_node_is_admitted_only_when_its_last_life_is_known_to_be_over() {
     assert_eq!(node.next_joiner(), Some(&peer));
 }
 
-/// A cluster of two that copies its states for the third node, while the fourth one waits in the queue of the first.
+/// A cluster of two that is replicating to a third node, while a fourth waits in the first node's
+/// join queue.
 fn with_a_joiner_that_waits() -> Net {
     let mut net = Net::cluster(2);
     net.sims.push(Net::boot(member(2, 1)));
@@ -232,7 +234,7 @@ fn boot(place: usize, incarnation: u64, reports_load: bool) -> Sim {
     })
 }
 
-/// Nodes that know the rules for full members, and complete no further barrier.
+/// Nodes that support the rules for full members, and complete no further barrier.
 fn without_barriers(nodes: usize, planted: Planted) -> Net {
     let mut net = Net::new(0);
     net.sims
@@ -248,7 +250,8 @@ fn without_barriers(nodes: usize, planted: Planted) -> Net {
     net
 }
 
-/// Three nodes lose the third one, and have no memory for its copies. A fourth one asks to join.
+/// A cluster of three loses its third node, and lacks the memory to replace its copies. A fourth
+/// node asks to join.
 fn degraded(planted: Planted, newcomer_reports_load: bool) -> Net {
     let mut net = without_barriers(3, planted);
     net.sims.push(boot(3, 1, newcomer_reports_load));

@@ -44,7 +44,7 @@ fn members_forget_a_name_that_nobody_has_met() {
     let mut net = Net::cluster(3);
     net.kill(2);
     net.restart(2, 2);
-    // Its operator has misspelt a name, or the machine is gone.
+    // Its list has a misspelt name, or that of a machine that is gone.
     net.sims[2].list(5);
     net.until(9_000, "it is back", |net| net.serving(&[0, 1, 2]));
     net.run(2_000);
@@ -59,7 +59,7 @@ fn members_forget_a_name_that_nobody_has_met() {
 #[test]
 fn a_name_that_its_list_has_no_more_is_no_longer_waited_for() {
     let mut net = listed(3);
-    // The third node has one more on its list, which is a mistake.
+    // By mistake, the third node's list has one name too many.
     net.sims[2].list(4);
     net.run(3_000);
     for place in 0..3 {

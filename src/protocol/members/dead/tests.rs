@@ -7,7 +7,7 @@ use crate::protocol::members::tests::*;
 fn a_witnessed_death_need_not_be_waited_for() {
     for gone in 0..3 {
         let rest: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
-        // The guardian may reach only one of the two. That node tells the other.
+        // The guardian may reach only one of the two survivors. That node informs the other.
         for told in [&rest[..], &rest[..1], &rest[1..]] {
             let mut net = Net::cluster(3);
             net.power_off(gone);

@@ -1,4 +1,4 @@
-//! Tests whom a node follows, and when it begins its next life.
+//! Tests whom a node follows, and when it begins its next incarnation.
 
 use crate::protocol::members::tests::*;
 

@@ -1,4 +1,4 @@
-//! Tests that a leader goes on only when everybody follows it.
+//! Tests that a leader proceeds only when all known nodes follow it.
 
 use crate::protocol::members::tests::*;
 
@@ -85,14 +85,14 @@ fn a_follower_that_has_begun_a_new_life_is_invited_again() {
         (1..3).for_each(|place| a.meet(&member(place, 1)));
         let first = a.invites();
         let (peer, refused) = (member(2, 1).id, false);
-        // The new life of the peer connects before this node notices the end of the old life.
+        // The peer's new incarnation connects before this node notices the end of the old one.
         a.meet(&member(2, 2));
         a.step(Input::LinkDown { peer, refused });
         a.invites() > first
     });
 }
 
-/// `n` nodes of which `begin_with` begin a cluster. Each knows all others from one list.
+/// `n` nodes, of which `begin_with` bootstrap a cluster. Each has a list of all the others.
 fn by_number(n: usize, begin_with: usize) -> Net {
     let mut net = listed(n);
     for sim in &mut net.sims {
@@ -130,7 +130,7 @@ fn nobody_waits_for_the_name_of_a_replica_that_is_gone() {
     net.power_off(2);
     witness(&mut net, 1, &[0]);
     witness(&mut net, 2, &[0]);
-    // Others come in their place, under other names.
+    // Replacements start under other names.
     for place in [3, 4] {
         net.sims.push(Net::boot(member(place, 1)));
         net.link(place, 0);

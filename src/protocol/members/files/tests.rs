@@ -1,4 +1,5 @@
-//! Tests what a node writes into its file, and what it reads in those of its machine.
+//! Tests what a node writes into its membership record, and what it concludes from the other
+//! records on its machine.
 
 use crate::protocol::members::tests::*;
 
@@ -13,7 +14,8 @@ fn a_restarted_node_finds_whom_it_knows_from_its_file() {
         net.restart(gone, 2);
         net.sims[gone].node = net.sims[gone].node.clone().with_memory(&memory);
     }
-    // The third node is out of reach for a while. The two others must not found a cluster without it.
+    // The third node is unreachable for a while. The other two must not bootstrap a cluster without
+    // it.
     net.isolate(&[2], &[0, 1]);
     net.run(5_000);
     assert_eq!(

@@ -1,10 +1,11 @@
-//! Tests the rules that keep two clusters apart whose nodes have met, and plays such meetings between restarts.
+//! Tests the rules that keep two clusters apart after their nodes have met, and simulates such
+//! meetings between restarts.
 
 use crate::protocol::members::tests::*;
 
 const THEIRS: u64 = 8;
 
-/// Members of a cluster connect, each with that view.
+/// Connects the members of one cluster, which all show the same view.
 fn meet_cluster(a: &mut Alone, cluster: u64, epoch: u64, places: &[usize]) {
     let members: Vec<Member> = places.iter().map(|place| member(*place, 3)).collect();
     for peer in &members {
@@ -24,7 +25,7 @@ fn meet_cluster(a: &mut Alone, cluster: u64, epoch: u64, places: &[usize]) {
     }
 }
 
-/// Time passes, but no link falls silent.
+/// Advances time, while all links stay up.
 fn wait(a: &mut Alone, ms: u64) {
     for _ in 0..ms / 100 {
         a.now = a.now + Millis(100);
@@ -81,7 +82,7 @@ fn a_node_joins_another_cluster_when_nobody_of_its_own_is_left() {
     }
 }
 
-/// As if the node had left for good, and then been started with a list of b and c.
+/// As if the node had left permanently, and had then been started with a list of b and c.
 #[test]
 fn a_node_without_a_memory_joins_the_cluster_that_its_list_names() {
     let mut a = Alone::listed(3, Planted::NONE);
@@ -94,7 +95,7 @@ fn a_node_without_a_memory_joins_the_cluster_that_its_list_names() {
     assert!(matches!(&a.node.facts().role, Role::Follows(b) if b.name == name(1)));
 }
 
-/// All that the list names were restarted, and follow the last member, which waits for this node, too.
+/// All listed nodes have restarted and follow the last member, which also waits for this node.
 #[test]
 fn a_node_without_a_memory_joins_the_cluster_to_which_its_list_is_on_its_way_back() {
     let mut a = Alone::listed(2, Planted::NONE);
@@ -110,7 +111,7 @@ fn a_node_without_a_memory_joins_the_cluster_to_which_its_list_is_on_its_way_bac
     assert_eq!(a.node.facts().role, Role::Follows(d.id));
 }
 
-/// The list is out of date: c is in another cluster now, and greets first.
+/// The list is out of date: c is in another cluster now, and sends its hello first.
 #[test]
 fn of_two_clusters_on_its_list_a_node_joins_the_one_that_has_more_of_it() {
     let mut a = Alone::listed(4, Planted::NONE);
@@ -147,7 +148,7 @@ fn an_operator_of_the_other_cluster_can_call_a_node_that_has_no_memory() {
 #[test]
 fn a_node_of_another_cluster_is_not_waited_for_but_asked() {
     let mut a = back(Planted::NONE);
-    // The list is older than the move of c.
+    // The list predates the move of c.
     let known = vec![member(2, 0)];
     let latest = Some(mark(OURS, 5));
     a.node = a.node.clone().with_memory(&Memory { latest, known });
@@ -186,7 +187,8 @@ fn nodes_of_two_lost_clusters_that_have_one_list_found_one_cluster() {
     net.until(20_000, "one cluster", |net| net.serving(&[0, 1, 2, 3, 4]));
 }
 
-/// Nodes a and b were one cluster, c and d another one. The node a founds one of all, but admits only b before it crashes.
+/// Nodes a and b were one cluster, c and d another. Node a bootstraps a cluster for all four, but
+/// admits only b before it crashes.
 #[test]
 fn nodes_of_two_lost_clusters_stay_together_if_the_founder_dies_early() {
     let mut net = Net::new(4);
@@ -207,7 +209,8 @@ fn nodes_of_two_lost_clusters_stay_together_if_the_founder_dies_early() {
     net.until(20_000, "one cluster", |net| net.serving(&[0, 1, 2, 3]));
 }
 
-/// Nodes whose files are gone, as in replaced containers, start with that list. Each listens for members first.
+/// Starts nodes with `list` and without their membership records, as in replaced containers. Each
+/// listens for members first.
 fn replace(net: &mut Net, places: &[usize], list: &[usize]) {
     for place in places {
         net.sims[*place].memory = Memory::default();
@@ -239,7 +242,7 @@ fn members_that_lost_their_files_come_back_to_those_that_their_list_does_not_nam
     }
 }
 
-/// The node a moves: it leaves for good, and is started with a list that names no member.
+/// Node a moves: it leaves permanently, and is started with a list that names no member.
 #[test]
 fn whoever_left_for_good_is_not_wanted_back_even_if_a_member_did_not_hear_it() {
     for unheard in [None, Some(1), Some(2), Some(3)] {
@@ -262,7 +265,8 @@ fn whoever_left_for_good_is_not_wanted_back_even_if_a_member_did_not_hear_it() {
     }
 }
 
-/// Nodes of the two clusters meet, and are restarted one by one, while others pause. Whether the clusters stay two.
+/// Nodes of the two clusters meet, and are restarted one by one while others pause. Returns whether
+/// the clusters stay separate.
 fn stay_two(seed: u64, planted: Planted) -> bool {
     let mut net = two_clusters(planted);
     net.dice = seed;
@@ -294,7 +298,7 @@ fn stay_two(seed: u64, planted: Planted) -> bool {
         others
             .iter()
             .for_each(|place| net.sims[*place].stopped = true);
-        // Somebody from the other cluster may meet the node first.
+        // A node of the other cluster may reach the restarted node first.
         net.start_again(restarted, &[], planted);
         if net.draw(2) == 0 {
             net.link(if restarted < 3 { other } else { one }, restarted);

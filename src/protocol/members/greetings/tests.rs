@@ -1,4 +1,4 @@
-//! Tests how greetings are received and repeated.
+//! Tests how hellos are received and retransmitted.
 
 use crate::protocol::members::tests::*;
 

@@ -1,4 +1,4 @@
-//! Tests which members are suspected, and which end of a broken link goes.
+//! Tests which members are suspected, and which end of a broken link is evicted.
 
 use crate::protocol::members::tests::*;
 
@@ -33,7 +33,7 @@ fn a_broken_link_costs_one_of_its_ends() {
             let pairs = [[0, 1], [0, 2], [1, 2]];
             pairs.iter().any(|p| net.serving(p) && *p != [a, b])
         });
-        // When the cut has healed, all three form one cluster again.
+        // After the partition has healed, all three form one cluster again.
         net.cut.clear();
         net.until(6_000, "three again", |net| net.serving(&[0, 1, 2]));
     }
@@ -44,7 +44,7 @@ fn the_worst_connected_node_goes_even_if_it_coordinates() {
     for sick in 0..5 {
         let mut net = Net::cluster(5);
         let others: Vec<usize> = (0..5).filter(|p| *p != sick).collect();
-        // The sick node is cut off from two of the four others, so a majority still hears it.
+        // The faulty node is partitioned from two of the other four, so a majority still hears it.
         net.isolate(&[sick], &others[2..]);
         let ms = net.until(6_000, "the sick one goes", |net| net.serving(&others));
         assert!(ms < 4_500, "{ms}");
@@ -74,7 +74,8 @@ fn a_death_that_one_member_notices_late_costs_the_dead_one() {
     net.until(1_000, "a pair", |net| net.serving(&[1, 2]));
     net.connect(3, 1, 2);
     net.until(1_000, "three", |net| net.serving(&[1, 2, 3]));
-    // The process of 2 ends: 3, the latest to join, is refused at once, while 1 only loses its link.
+    // The process of 2 ends. Node 3, the last to join, gets a refused connection at once, while 1
+    // only loses its link.
     net.power_off(2);
     net.unlink(1, 2, false);
     net.unlink(3, 2, true);

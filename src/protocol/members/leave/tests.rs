@@ -1,4 +1,4 @@
-//! Tests that a leaver hands over before it goes.
+//! Tests that a leaver hands over before it stops.
 
 use crate::protocol::members::tests::*;
 
@@ -149,7 +149,7 @@ fn of_nodes_that_are_all_stopped_at_once_one_stays_for_those_that_start_again() 
     breaks(Defect::AllLeaveAtOnce, |planted| {
         let mut net = Net::cluster(2);
         let cluster = net.sims[0].node.view().cluster;
-        // Both are told before they hear of each other.
+        // Both get the command before either learns of the other's leave.
         let leaves = [0, 1].map(|place| {
             let node = &mut net.sims[place].node;
             node.plant(planted);

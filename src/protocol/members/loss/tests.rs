@@ -22,7 +22,7 @@ fn five_survive_two_losses_at_once_and_then_two_more_one_by_one() {
     assert_eq!(net.losses, []);
 }
 
-/// Two nodes that end without handing over may have been the owner and the keeper of one server.
+/// Two nodes that stop without handing over may have been the owner and the keeper of one actor.
 #[test]
 fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
     for (gone, told) in [(&[3][..], false), (&[3, 4][..], true)] {
@@ -41,7 +41,7 @@ fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
     }
 }
 
-/// The same, after two of them vanished at once.
+/// Five nodes that refuse losses, after two of them have vanished at once.
 fn refusing() -> Net {
     let mut net = five_that_refuse();
     net.power_off(3);
@@ -154,8 +154,8 @@ fn whoever_follows_a_member_leaves_the_loss_to_it() {
     assert_eq!(a.node.status(a.now), Status::Joining);
 }
 
-/// Of the nodes a, b and c, first c leaves in the view that is so many views later than that of b, and then a crashes. Both start
-/// again and follow b. Whether b tells of a loss.
+/// Of the nodes a, b and c, first c leaves, in a view that is `later` epochs after b's. Then a
+/// crashes. Both restart and follow b. Returns whether b reports a loss.
 fn tells_of_a_loss(later: u64, planted: Planted) -> bool {
     let net = Net::cluster(3);
     let mut b = Alone::listed(0, planted);

@@ -1,4 +1,4 @@
-//! Drives the rules of the disks, and carries out what `restore.rs` decides.
+//! Drives the durability rules, and carries out the cold start decisions of `restore.rs`.
 
 use super::Members;
 use crate::protocol::disks::{self, Absence, Ending, Folder, Note};
@@ -10,7 +10,7 @@ use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::protocol::view::View;
 
 impl Members {
-    /// The nodes that this one waits for because of a folder, and why.
+    /// The nodes that this node waits for because of a store, and why.
     pub fn waits(&self) -> Vec<(NodeName, Wait)> {
         let (facts, folders) = (&self.facts, self.folders());
         let twins = folders.twins().filter(|_| facts.view.members.len() == 1);
@@ -25,7 +25,8 @@ impl Members {
             };
         }
         let wait = |(life, why): (NodeId, Absence)| {
-            // A member that still reads may have shown nothing yet, or what it had before it joined.
+            // A member that is still reading its store may have shown nothing yet, or only what it
+            // had before it joined.
             let reads = facts.view.waits() && folders.reading().any(|id| id.name == life.name);
             let wait = match why {
                 _ if reads && facts.links.has_name(&life.name) => Wait::Reads,
@@ -43,12 +44,12 @@ impl Members {
         waits
     }
 
-    /// Whether the [waits](Self::waits) for absent folders end by themselves, within a minute.
+    /// Whether the [waits](Self::waits) for absent stores will time out, within a minute.
     pub fn waits_run_out(&self) -> bool {
         self.restore.runs_out()
     }
 
-    /// The note for the next cut. None unless the folder follows the memory of this life.
+    /// The manifest for the next checkpoint. None unless this incarnation is writing checkpoints.
     pub fn note(&self) -> Option<&Note> {
         self.disks
             .folder()
@@ -56,7 +57,7 @@ impl Members {
             .map(Folder::note)
     }
 
-    /// Lets the rules of the disks act, and tells the members what they must know at once.
+    /// Runs the durability rules, and pings the members that need an update at once.
     pub(super) fn drive_disks(&mut self, out: &mut Vec<Effect>) {
         self.disks.note_losses(self.losses.reports());
         let mut effects = Vec::new();
@@ -71,7 +72,8 @@ impl Members {
             self.pinger().ping(id, out);
         }
         self.note_records();
-        // Nobody gets a farewell: the others would take it for a loss, and begin to move copies.
+        // No farewell is sent in a full shutdown: the others would treat it as a loss, and start
+        // moving copies.
         if effects.contains(&disks::Effect::End(Ending::Together)) {
             self.stopped = true;
             self.serving.stop(out);
@@ -79,7 +81,7 @@ impl Members {
         out.extend(effects.into_iter().map(Effect::Disk));
     }
 
-    /// Shows the rules of the disks the view that was just installed.
+    /// Passes the newly installed view to the durability rules.
     pub(super) fn install_disks(&mut self, out: &mut Vec<Effect>) {
         let (facts, mut effects) = (&self.facts, Vec::new());
         self.disks
@@ -88,7 +90,8 @@ impl Members {
         out.extend(effects.into_iter().map(Effect::Disk));
     }
 
-    /// Ends the wait for the lives whose folders others have now, and for those that have been waited for long enough.
+    /// Stops waiting for the incarnations whose stores other nodes now have, and for those whose
+    /// timeout has expired.
     pub(super) fn end_waits(&mut self, out: &mut Vec<Effect>) {
         let mut restore = std::mem::take(&mut self.restore);
         let replaced = restore.replaced(self.folders(), &self.health);
@@ -109,8 +112,8 @@ impl Members {
         }
     }
 
-    /// Splits the names of a `forget`. Returns the lives whose folders it ends the wait for, and the names that it declares dead. A
-    /// node that runs without its folder is not dead.
+    /// Splits the names of a `forget` into the incarnations whose stores are no longer awaited, and
+    /// the names that are declared dead. A node that runs without its store is not dead.
     pub(super) fn split_forget(&self, names: &[NodeName]) -> (Vec<NodeId>, Vec<NodeName>) {
         let (folders, facts) = (self.folders(), &self.facts);
         let awaited = self.awaited();
@@ -124,7 +127,8 @@ impl Members {
         (lives.collect(), dead.cloned().collect())
     }
 
-    /// Adapts the view that admits `joiner` to what its store has. `have_all`: whether the other disks have all copies.
+    /// Adapts the view that admits `joiner` to the contents of its store. `have_all`: whether the
+    /// other disks have all copies.
     pub(super) fn admit(&self, mut view: View, joiner: &Member, have_all: bool) -> View {
         let shown = self
             .greetings
@@ -146,14 +150,14 @@ impl Members {
         }
     }
 
-    /// Lets the facts say of which cluster the folder has records.
+    /// Records in the facts which cluster's records the store has.
     pub(super) fn note_records(&mut self) {
         let found = self.disks.folder().map(|folder| &folder.found);
         let found = found.filter(|found| found.has_records);
         self.facts.has_records_of = found.and_then(|found| Some(found.note.mark()?.cluster));
     }
 
-    /// The lives whose stores the whole cluster waits for, or else some of its keys.
+    /// The incarnations whose stores the whole cluster waits for, or else some of its keys.
     fn awaited(&self) -> Vec<(NodeId, Absence)> {
         let mut awaited = self.restore.awaited(self.folders());
         if !self.facts.view.waits() {
@@ -162,7 +166,8 @@ impl Members {
         awaited
     }
 
-    /// The known nodes without a link that this node would have to ask before it founds a cluster.
+    /// The known nodes without a link that this node would have to ask before it bootstraps a
+    /// cluster.
     fn unmet(&self) -> Vec<NodeId> {
         if self.facts.role != Role::Looks {
             return Vec::new();
@@ -172,7 +177,7 @@ impl Members {
         names.filter_map(|name| self.silent_life_of(name)).collect()
     }
 
-    /// The last known life of that name, unless this node hears a node of that name.
+    /// The last known incarnation of `name`, unless this node hears a node of that name.
     fn silent_life_of(&self, name: &NodeName) -> Option<NodeId> {
         let facts = &self.facts;
         let member = facts.view.named(name).map(|member| &member.id);

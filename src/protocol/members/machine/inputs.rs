@@ -1,4 +1,5 @@
-//! Passes each input to the rules that it concerns, and then lets the rules act that wait for a condition.
+//! Dispatches each input to the rules that it concerns, and then runs the rules that wait for a
+//! condition.
 
 use super::Members;
 use crate::protocol::defect::Defect;
@@ -17,7 +18,7 @@ use crate::protocol::members::outages::{self, Order};
 use crate::protocol::members::sound;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 
-/// After how many heartbeats an [`Effect::Identify`] is repeated.
+/// The interval, in heartbeats, at which an [`Effect::Identify`] is retried.
 const IDENTIFY_HEARTBEATS: u64 = 5;
 
 impl Members {
@@ -31,7 +32,7 @@ impl Members {
             self.greetings.on_pause(pause);
             self.disks.on_pause(pause);
         }
-        // Heartbeats change nothing that the entry into a cluster depends on.
+        // Heartbeats change nothing that join or bootstrap depends on.
         let is_heartbeat = matches!(
             &input,
             Input::Message {
@@ -116,7 +117,7 @@ impl Members {
         }
     }
 
-    /// Handles a message. The error says why no correct node sends it.
+    /// Handles a message. The error explains why the message is invalid.
     fn on_message(&mut self, from: &NodeId, msg: Msg, out: &mut Vec<Effect>) -> Result<(), String> {
         if !self.facts.links.contains(from) {
             return Ok(()); // from a connection that has ended already
@@ -181,7 +182,7 @@ impl Members {
     }
 
     fn on_tick(&mut self, out: &mut Vec<Effect>) {
-        // What the files of this machine have said becomes outdated when this node stops reading them.
+        // The membership records of this machine go stale once this node stops reading them.
         if !self.looks_around() {
             self.contacts.forget_neighbours();
         }
@@ -217,7 +218,7 @@ impl Members {
         }
     }
 
-    /// Repeats the messages that may have been lost, and gives up what takes too long.
+    /// Retransmits the messages that may have been lost, and handles timeouts.
     fn repeat_and_give_up(&mut self, out: &mut Vec<Effect>) {
         let facts = &self.facts;
         while let Some(peer) = self.connects.first_late(facts.now) {
@@ -270,7 +271,7 @@ impl Members {
         self.health.on_link_down(&self.facts, peer, refused, out);
     }
 
-    /// Records a sign of life of `from`.
+    /// Records that `from` was heard.
     fn hear(&mut self, from: &NodeId) {
         match self.health.watches(from) {
             true => self.health.hear(self.facts.now, from),
@@ -278,7 +279,7 @@ impl Members {
         }
     }
 
-    /// Asks who answers at the address of each member of which a later life is linked.
+    /// Checks who answers at the address of each member that has a later incarnation linked.
     fn identify_later_lives(&mut self, out: &mut Vec<Effect>) {
         let facts = &self.facts;
         for Member { id, addr, .. } in facts.dead.unproven(&facts.view, &facts.links) {
@@ -315,7 +316,7 @@ impl Members {
         }
     }
 
-    /// Whether only another view can end the reports of this node.
+    /// Whether the view carries this node's loss reports, so that only another view can clear them.
     fn has_losses_in_view(&self) -> bool {
         let view = &self.facts.view;
         view.tracks_losses() && !view.losses().is_empty()
@@ -334,7 +335,7 @@ impl Members {
                 let absent = Vec::from_iter(absent.filter(|life| names.contains(&life.name)));
                 match absent.is_empty() || self.facts.view.waits() {
                     true => self.forgets.wait_for(&self.facts, members, token, out),
-                    // Evictions come before that view.
+                    // Evictions take priority over the view that carries out this command.
                     false => self
                         .outages
                         .order(&self.facts, Order::Forget(absent), token, out),

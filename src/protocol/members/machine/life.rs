@@ -1,4 +1,5 @@
-//! Leads through one life of a node: it greets, follows a leader or founds a cluster, and at last leaves or begins the next life.
+//! The lifecycle of one incarnation: it sends hellos, joins or bootstraps a cluster, and finally
+//! leaves or begins the next incarnation.
 
 use super::{Evicted, Members};
 use crate::protocol::defect::Defect;
@@ -16,11 +17,12 @@ use crate::protocol::members::sound;
 use crate::protocol::types::{ClusterId, Epoch, Millis, NodeId};
 use crate::protocol::view::View;
 
-/// For how long a node that was voted out waits for its last cut at most.
+/// The timeout for the last checkpoint of an evicted node.
 const LAST_CUT_MAX: Millis = Millis(1_000);
 
 impl Members {
-    /// Decides whether this node follows, starts over or founds a cluster, and tells the others.
+    /// Decides whether this node follows a leader, starts over or bootstraps a cluster, and sends
+    /// the resulting hello.
     pub(super) fn drive_entry(&mut self, out: &mut Vec<Effect>) {
         // A node that seemed foreign may have turned out not to be.
         if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
@@ -87,8 +89,8 @@ impl Members {
         }
     }
 
-    /// Ends this life, which was evicted. A leaver has reached its goal; any other node begins a new life and looks for its
-    /// peers.
+    /// Ends this incarnation after its eviction. A leaver has reached its goal. Any other node
+    /// begins a new incarnation and looks for its peers.
     pub(super) fn on_evicted(&mut self, view: &View, out: &mut Vec<Effect>) {
         if let Some(leave) = self.leave.take() {
             return self.finish_leave(leave, out);
@@ -103,7 +105,8 @@ impl Members {
         }
     }
 
-    /// Begins the next life of a node that was voted out, when its last cut is on disk or takes too long.
+    /// Begins the next incarnation of an evicted node, once its last checkpoint is on disk or has
+    /// timed out.
     pub(super) fn drive_eviction(&mut self, out: &mut Vec<Effect>) {
         let is_over =
             |it: &mut Evicted| self.disks.has_written(it.cut) || self.facts.now >= it.until;
@@ -119,7 +122,7 @@ impl Members {
         self.begin_next_life(namesake.map_or(0, |m| m.id.incarnation), out);
     }
 
-    /// Finishes a leave that needs no agreement, or cannot have one.
+    /// Finishes a leave that needs no further view change, or cannot get one.
     pub(super) fn drive_leave(&mut self, out: &mut Vec<Effect>) {
         if self.leave.is_none() {
             return;
@@ -146,16 +149,17 @@ impl Members {
         out.push(Effect::Left);
     }
 
-    /// Ends this life, and begins no other.
+    /// Ends this incarnation without beginning another.
     pub(super) fn stop(&mut self, handed_over: bool, for_good: bool, out: &mut Vec<Effect>) {
         self.stopped = true;
-        // After the farewell the others know that this life is dead, so it must have stopped serving before.
+        // After the farewell the others treat this incarnation as dead, so it must stop serving
+        // first.
         self.serving.stop(out);
         let accepted = self.vote.agreement().accepted();
         leave::say_farewell(&self.facts, accepted, handed_over, for_good, out);
     }
 
-    /// This node's account of itself. It gets its serial when it is sent.
+    /// This node's hello. The serial is assigned when it is sent.
     pub(super) fn greeting(&self) -> Greeting {
         let (facts, contacts) = (&self.facts, &self.contacts);
         let is_needed = facts.role != Role::Member || facts.view.waits();
@@ -186,7 +190,7 @@ impl Members {
         }
     }
 
-    /// Believes or doubts the greeting of `from`.
+    /// Learns from the hello of `from`, or marks the sender as foreign.
     fn weigh(&mut self, from: &NodeId) {
         let (contacts, connects) = (&mut self.contacts, self.connects.waiting());
         self.doubts
@@ -204,14 +208,15 @@ impl Members {
         let Some(leader) = self.entry.choose_leader(clusters) else {
             return;
         };
-        // Before the join is sent: if this process ends at once, its next one must know which node this one has asked.
+        // Persist before sending the join: if this process ends at once, the next one must know
+        // which node was asked.
         files::remember(&self.facts, &self.contacts, out);
         out.push(entry::join(&self.facts, &leader));
         self.losses.on_follow();
         self.facts.role = Role::Follows(leader);
     }
 
-    /// Founds a cluster if everybody follows this node.
+    /// Bootstraps a cluster if all known nodes follow this node.
     fn found(&mut self, out: &mut Vec<Effect>) {
         let (facts, everybody) = (&self.facts, self.everybody());
         let ready = facts.role == Role::Looks && everybody.follows() && everybody.has_listened();
@@ -235,7 +240,8 @@ impl Members {
         }
     }
 
-    /// Begins a new life, alone, with an incarnation above `known`. The driver drops the connections and the state.
+    /// Begins a new incarnation above `known`, in a view of its own. The driver drops the
+    /// connections and the state.
     fn begin_next_life(&mut self, known: u64, out: &mut Vec<Effect>) {
         self.forgets.abandon(out);
         self.outages.abandon(out);
@@ -254,7 +260,7 @@ impl Members {
             planted: old.planted,
             ..Facts::new(me, ClusterId(self.dice.roll()), old.terms.started())
         };
-        // Only what is named here outlasts a life.
+        // Only the fields named here outlive an incarnation.
         *self = Self {
             heartbeat: self.heartbeat.next_life(),
             losses: std::mem::take(&mut self.losses).into_next_life(),

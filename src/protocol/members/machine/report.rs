@@ -1,4 +1,4 @@
-//! Answers what the driver asks of the machine. Nothing here changes state.
+//! The driver's read-only queries of the state machine.
 
 use super::Members;
 use crate::protocol::disks::{self, Standing};
@@ -9,7 +9,7 @@ use crate::protocol::types::{Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
 impl Members {
-    /// This node, in its current life.
+    /// This node, in its current incarnation.
     pub fn me(&self) -> &Member {
         &self.facts.me
     }
@@ -24,7 +24,8 @@ impl Members {
         self.serving.until()
     }
 
-    /// How long this node can wait for its next tick: a heartbeat, or a quarter of it if something is going on.
+    /// The longest allowed interval until the next tick: a heartbeat when the node is idle,
+    /// otherwise a quarter of one.
     pub fn pace(&self) -> Millis {
         let heartbeat = self.facts.timings().heartbeat.0;
         let pace = Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1));
@@ -71,14 +72,15 @@ impl Members {
             || self.serving.until() <= self.facts.now && self.facts.view.members.len() > 1
     }
 
-    /// How many nodes begin a cluster, and how many of them are there, while these are too few.
+    /// The number of nodes that bootstrap needs and the number present, while too few are present.
     pub fn begins_later(&self) -> Option<(usize, usize)> {
         let missing = Some(self.everybody().too_few()).filter(|missing| *missing > 0)?;
         let needed = self.roll_call.begin_with();
         Some((needed, needed - missing))
     }
 
-    /// The nodes that this one waits for: while it answers nobody, or for the keys of an outage.
+    /// The nodes that this node waits for, either to serve at all or to serve the keys of an
+    /// outage.
     pub fn waiting_for(&self) -> Vec<NodeName> {
         let (mut names, waits) = (self.missing(), self.waits());
         // Each newcomer brings a new view, in which the members have not answered yet.
@@ -91,7 +93,7 @@ impl Members {
         names
     }
 
-    /// How far the disks of the members are. Empty if no member has a folder.
+    /// The checkpoint progress of each member. Empty if no member has a store.
     pub fn standings(&self, now: Millis) -> Vec<Standing> {
         self.disks
             .standings(now, &self.facts.me.id, self.facts.view.epoch)
@@ -109,17 +111,18 @@ impl Members {
         silent.map(|id| id.name.clone()).collect()
     }
 
-    /// The losses reported so far, oldest first: the epoch in which each was found, and the nodes that had vanished.
+    /// The losses reported so far, oldest first: the epoch in which each was detected, and the
+    /// nodes that had vanished.
     pub fn possible_loss(&self) -> &[Loss] {
         self.losses.reports()
     }
 
-    /// Identities that are known to be dead.
+    /// The incarnations that are known dead.
     pub fn known_dead(&self) -> &[NodeId] {
         self.facts.dead.ids()
     }
 
-    /// Whether this node is a member, hears all others, and wishes for no other view.
+    /// Whether this node is a member, hears all the others, and wants no view change.
     fn is_calm(&self) -> bool {
         self.facts.role == Role::Member
             && self.leave.is_none()

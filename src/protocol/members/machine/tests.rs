@@ -1,4 +1,4 @@
-//! Tests all rules together, and lets the tests of each rule reach its state.
+//! Tests all rules together, and exposes each rule's state to its tests.
 
 use super::{Admission, Contacts, Entry, Facts, Losses, Vote};
 use crate::protocol::members::tests::*;
@@ -41,7 +41,7 @@ impl Members {
             .next_joiner(&self.facts, &self.health, self.refuses_loss())
     }
 
-    /// Makes the node remember that it was in that view.
+    /// Makes the node remember that it was in the view `mark`.
     pub(in crate::protocol::members) fn recall(&mut self, mark: Mark) {
         let (latest, known) = (Some(mark), Vec::new());
         self.contacts

@@ -1,4 +1,5 @@
-//! Leads from one view to the next: a wish, this node's turn, the vote, the news of the decision, and the install.
+//! Runs a view change: the desired view, the proposer's turn, the vote, the gossip of the decision,
+//! and the install.
 
 use super::Members;
 use crate::protocol::agreement;
@@ -17,7 +18,7 @@ use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
 
 impl Members {
-    /// Proposes the view that this node wishes for when its turn has come, and repeats a proposal that is under way.
+    /// Proposes the desired view when it is this node's turn, and retries a proposal in progress.
     pub(super) fn drive_proposal(&mut self, out: &mut Vec<Effect>) {
         if self.disks.stops_all() {
             return;
@@ -31,7 +32,8 @@ impl Members {
         let have_all = needs_disks
             .then(|| self.disks.have_all(facts.now, &facts.view))
             .flatten();
-        // Without a barrier there is no base to wait for. The newcomer keeps its previous store until there is one.
+        // Without a barrier there is no base view to wait for. The newcomer keeps its previous
+        // store until there is one.
         let may_replace_store = have_all.is_some() || facts.needs_room();
         let joiner = joiner.filter(|it| it.folder.is_none() || may_replace_store);
         let is_durable = facts.synced && have_all.is_some();
@@ -70,7 +72,7 @@ impl Members {
         }
     }
 
-    /// Handles a step of a member that has the same view, and the deaths that come with the step.
+    /// Handles a Paxos message from a member with the same view, and the deaths that it reports.
     pub(super) fn on_agree(
         &mut self,
         from: &NodeId,
@@ -80,7 +82,8 @@ impl Members {
         out: &mut Vec<Effect>,
     ) -> Result<(), String> {
         let epoch = self.facts.view.epoch;
-        // Before the deaths, since these may decide the view: then this node must know which members had handed over.
+        // Record the hand-overs before the deaths: a death may decide the view, and judging its
+        // losses needs the hand-overs.
         self.losses.learn_hand_overs(&self.facts.view, handed_over);
         for id in dead.into_iter().take(DEAD_MAX) {
             self.mark_dead(id, out);
@@ -94,7 +97,8 @@ impl Members {
         Ok(())
     }
 
-    /// Handles a view that another node shows. `asked` is the epoch in which this node asked for it, or 0.
+    /// Handles a view received from another node. `asked` is the epoch in which this node requested
+    /// it, or 0.
     pub(super) fn on_view_is(
         &mut self,
         from: &NodeId,
@@ -112,16 +116,17 @@ impl Members {
         Ok(())
     }
 
-    /// Records that a life is certainly over. This may decide and install the next view.
+    /// Records that an incarnation is known dead. This may decide and install the next view.
     pub(super) fn mark_dead(&mut self, id: NodeId, out: &mut Vec<Effect>) {
         if self.facts.dead.add(id, &self.facts.me.id, &self.facts.view) {
             self.with_voter(out, |voter| voter.on_death());
-            // A deferred step need not wait for the promise to this member any more.
+            // A deferred Paxos message no longer has to wait for the lease promise to this member.
             self.with_voter(out, |voter| voter.retry_deferred());
         }
     }
 
-    /// Lets the voter act, and carries out the view that it decides. No other function makes a voter, so no decision is dropped.
+    /// Runs the voter, and acts on the view that it decides. No other function creates a voter, so
+    /// no decision is dropped.
     pub(super) fn with_voter(
         &mut self,
         out: &mut Vec<Effect>,
@@ -145,9 +150,9 @@ impl Members {
         }
     }
 
-    /// Makes `view` the view of this node, of each rule, and of the driver.
+    /// Installs `view` in the facts, in each rule, and in the driver.
     fn install(&mut self, view: View, out: &mut Vec<Effect>) {
-        // These steps compare the two views.
+        // These steps compare the old view with the new one.
         let same_line = view.cluster == self.facts.view.cluster;
         let toll = self.losses.toll_of(&self.facts, &self.health, &view);
         self.contacts.learn_view(self.facts.now, &view);
@@ -161,7 +166,7 @@ impl Members {
         self.facts.install(view, same_line);
         let facts = &self.facts;
         if !same_line {
-            // Promises in another cluster bind nobody here.
+            // Lease promises from another cluster do not apply here.
             self.lease = Lease::new(facts.me.id.clone());
             self.lease.plant(facts.planted);
         }
@@ -174,7 +179,8 @@ impl Members {
         self.vote = Vote::new(facts);
         self.outvoted = None;
 
-        // Before anything is sent: the next process of this node must know the members of this view.
+        // Persist before anything is sent: this node's next process must know the members of this
+        // view.
         files::remember(facts, &self.contacts, out);
         if let (Toll::Restored(_), Some(folder)) = (&toll, self.disks.folder())
             && folder.note().is_of(facts.view.cluster)

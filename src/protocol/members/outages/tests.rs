@@ -4,17 +4,17 @@ use crate::protocol::disks::{self, Folder, Found, Note};
 use crate::protocol::members::tests::*;
 use crate::protocol::types::FolderId;
 
-/// For how long these nodes wait for one store if the others have everything.
+/// The timeout of these nodes for one missing store when the others have all the data.
 const MINUTE: u64 = 4_000;
 
 const D: usize = 3;
 const E: usize = 4;
 
-/// Nodes whose stores have only their notes.
+/// Nodes whose stores contain only their manifests.
 struct Cluster {
     net: Net,
     stores: [Found; 5],
-    /// The node whose disk carries out no orders.
+    /// The node whose disk hangs.
     hung: Option<usize>,
 }
 
@@ -43,14 +43,15 @@ impl Cluster {
         })
     }
 
-    /// d and e have crashed long after the last change of the view.
+    /// d and e have crashed long after the last view change.
     fn in_outage() -> Self {
         let mut cluster = Self::planted(5, Planted::NONE);
         cluster.crash_two();
         cluster
     }
 
-    /// d and e have crashed just after e has joined. The disk of that node has hung since the join.
+    /// d and e have crashed just after e joined. The disk of the node `hung` has hung since the
+    /// join.
     fn in_outage_after_a_join(hung: usize) -> Self {
         let mut cluster = Self::planted(4, Planted::NONE);
         cluster.hung = Some(hung);
@@ -161,7 +162,7 @@ fn a_majority_serves_and_names_the_missing_nodes_for_as_long_as_they_are_away() 
     });
 }
 
-/// Only the view that has admitted e has more missing members than backups.
+/// Only in the view that admitted e are more members missing than there are backups.
 #[test]
 fn an_outage_has_the_rankings_of_views_whose_barrier_was_not_complete() {
     breaks(Defect::FirstRankingOnly, |planted| {
@@ -175,7 +176,8 @@ fn an_outage_has_the_rankings_of_views_whose_barrier_was_not_complete() {
     });
 }
 
-/// c has gone a moment before d and e. The barrier in between was complete, but its copies may be on no disk.
+/// c was lost just before d and e. The barrier in between was complete, but its copies may not be
+/// on any disk.
 #[test]
 fn no_outage_opens_while_an_earlier_member_may_have_the_only_durable_copy() {
     let all = Cluster::planted(5, Planted::NONE).view().clone();
@@ -271,7 +273,7 @@ fn stores_that_lack_copies_end_the_outage_only_when_the_disks_have_all_copies() 
     cluster.until("all serve", |it| it.is_whole(&[0, 1, 2, D, E]));
 }
 
-/// The store of e gets a base while it is back. It still lacks the keys that only d has.
+/// The store of e gets a new base after its return. It still lacks the keys that only d has.
 #[test]
 fn a_store_that_lacks_copies_never_stands_in_not_even_after_a_cold_start() {
     let mut cluster = Cluster::in_outage_after_a_join(D);

@@ -1,4 +1,4 @@
-//! Tests that unsound messages change nothing, and what the log says of them.
+//! Tests that invalid messages change nothing, and how they are logged.
 
 use crate::protocol::members::tests::*;
 
@@ -58,7 +58,7 @@ fn nonsense_from_peers_changes_nothing() {
     assert!(net.serving(&[0, 1, 2]));
 }
 
-/// Checks that `node` refuses this message of b, and gives that reason.
+/// Checks that `node` refuses `msg` from b with `reason`.
 #[track_caller]
 fn refuses(node: &Members, msg: Msg, reason: &str) {
     let from = member(1, 1).id;

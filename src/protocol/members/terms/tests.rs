@@ -1,8 +1,8 @@
-//! Tests how the members of a cluster take over other settings.
+//! Tests how a cluster adopts a new cluster config.
 
 use crate::protocol::members::tests::*;
 
-/// What an operator restarts the nodes with.
+/// The config with which an operator restarts the nodes.
 const OTHERS: Terms = Terms {
     lease: Millis(2_000),
     promise: Millis(2_500),
@@ -11,7 +11,7 @@ const OTHERS: Terms = Terms {
 };
 
 impl Net {
-    /// Ends the process at `place`, and starts it again with these settings, and perhaps a defect.
+    /// Kills the process at `place`, and restarts it with the given config, and perhaps a defect.
     fn restart_with(&mut self, place: usize, terms: Terms, planted: impl Into<Planted>) {
         self.kill(place);
         let me = member(place, self.sims[place].node.me().id.incarnation + 1);
@@ -79,7 +79,7 @@ fn a_node_that_keeps_to_its_own_settings_answers_nobody_where_the_others_do() {
     let after_a_loss = |planted: Planted| {
         let mut net = Net::cluster(4);
         net.restart_with(0, OTHERS, planted);
-        // Two vanish at once, and come back without their copies.
+        // Two nodes vanish at once, and return without their copies.
         [2, 3].iter().for_each(|place| net.kill(*place));
         for place in [2, 3] {
             net.restart(place, 5);

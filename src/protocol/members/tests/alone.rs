@@ -1,8 +1,8 @@
-//! One machine, whose peers a test plays message by message.
+//! One state machine, whose peers a test simulates message by message.
 
 use super::*;
 
-/// The node a. The test plays its peers.
+/// The node a. The test simulates its peers.
 pub(crate) struct Alone {
     pub(crate) node: Members,
     pub(crate) now: Millis,
@@ -12,7 +12,7 @@ pub(crate) struct Alone {
 }
 
 impl Alone {
-    /// A node that was given a list of `n` nodes, and has listened for long.
+    /// A node that has a list of `n` nodes, and whose listening period before bootstrap is over.
     pub(crate) fn listed(n: usize, planted: impl Into<Planted>) -> Self {
         let mut sim = Net::boot(member(0, 1));
         sim.list(n);
@@ -36,7 +36,8 @@ impl Alone {
         self.step(Input::Message { from, msg })
     }
 
-    /// A peer sends its greeting: its role, and the last invitation of this node that it has seen.
+    /// A peer sends its hello, with its role and the last invitation from this node that it has
+    /// seen.
     pub(crate) fn greet(&mut self, from: &Member, role: Role, seen: u64) -> Vec<Effect> {
         self.serials += 1;
         let (me, serial) = (self.node.me().id.clone(), self.serials);
@@ -87,7 +88,7 @@ impl Alone {
     }
 }
 
-/// The greeting of a node that knows no other node.
+/// The hello of a node that knows no other node.
 pub(crate) fn said(role: Role) -> Greeting {
     Greeting {
         folder: None,

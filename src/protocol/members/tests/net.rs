@@ -1,5 +1,5 @@
-//! Several machines over a virtual network in virtual time. At every step the harness checks that no epoch has two
-//! views (V1) and that a serving node is in every decided view (L1).
+//! Several state machines on a simulated network, in virtual time. At every step the harness checks
+//! that no epoch has two views (V1) and that a serving node is in every decided view (L1).
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use crate::protocol::disks;
 /// Two nodes, by their places in [`Net::sims`], the lower place first.
 pub(crate) type Pair = (usize, usize);
 
-/// The terms of a node with the default timings and one backup.
+/// The cluster config of a node with the default timings and one backup.
 pub(crate) const TERMS: Terms = Terms {
     lease: Millis(1_000),
     promise: Millis(1_250),
@@ -23,9 +23,9 @@ pub(crate) struct Sim {
     /// Whether the process is stopped, as by SIGSTOP.
     pub(crate) stopped: bool,
     pub(crate) installed: Vec<View>,
-    /// The memory that the node has written to its file.
+    /// The membership record that the node has persisted.
     pub(crate) memory: Memory,
-    /// What the node has ordered of its disk. A test that has disks carries that out.
+    /// The node's pending disk effects. A test with disks carries them out.
     pub(crate) disk_orders: VecDeque<disks::Effect>,
 }
 
@@ -33,11 +33,11 @@ pub(crate) struct Net {
     pub(crate) now: u64,
     pub(crate) sims: Vec<Sim>,
     pub(crate) links: BTreeSet<Pair>,
-    /// The pairs of nodes between which every packet is lost.
+    /// The partitioned pairs of nodes: every packet between them is lost.
     pub(crate) cut: BTreeSet<Pair>,
-    /// The pairs of places of which the first cannot dial the second.
+    /// The pairs of places in which the first cannot dial the second.
     pub(crate) undialled: BTreeSet<(usize, usize)>,
-    /// How many of a hundred messages are lost.
+    /// The percentage of messages that are lost.
     pub(crate) loss_percent: u64,
     pub(crate) dice: u64,
     pub(crate) sync: bool,
@@ -101,7 +101,7 @@ impl Net {
         let seed = me.id.incarnation * 31 + u64::from(me.id.name.as_str().as_bytes()[0]);
         let cluster = ClusterId(seed * 1_000_003);
         let mut node = Members::new(me, cluster, Timings::default(), 1, seed);
-        // The node has listened for long enough to found a cluster.
+        // The node has listened long enough to bootstrap a cluster.
         node.handle(Millis(1), Input::Tick, &mut Vec::new());
         Sim {
             node,
@@ -223,7 +223,7 @@ impl Net {
                 to.into_iter().for_each(|to| self.unlink(place, to, false));
             }
             Effect::Rejoin(_) => {
-                // The links of the old life end.
+                // The links of the old incarnation end.
                 let peers: Vec<usize> = (0..self.sims.len()).filter(|p| *p != place).collect();
                 for peer in peers {
                     if self.links.remove(&pair(place, peer)) {
@@ -261,7 +261,8 @@ impl Net {
         }
     }
 
-    /// The identity under which `peer` knew the node at `place`. That node may be in another life by now.
+    /// The identity under which `peer` knew the node at `place`. That node may have a new
+    /// incarnation by now.
     fn last_id(&self, place: usize, peer: usize) -> NodeId {
         let links = &self.sims[peer].node.facts().links;
         links
@@ -317,7 +318,7 @@ impl Net {
         }
     }
 
-    /// Cuts the power of the host: nobody hears from it any more.
+    /// Simulates a power loss: the host falls silent.
     pub(crate) fn power_off(&mut self, place: usize) {
         self.sims[place].running = false;
         for peer in 0..self.sims.len() {
@@ -376,7 +377,8 @@ impl Net {
         }
     }
 
-    /// Plays the data plane, as if copies took no time: the barrier is complete when every member has installed the view.
+    /// Simulates the data plane with instant replication: the barrier is complete when every member
+    /// has installed the view.
     fn sync_data(&mut self, place: usize) {
         let view = self.sims[place].node.view().clone();
         let installed = |id: &NodeId| {
@@ -435,7 +437,7 @@ impl Sim {
 }
 
 impl Net {
-    /// Starts a node that has ended, with its file and a list.
+    /// Restarts a node with its membership record and a list.
     pub(crate) fn start_again(&mut self, place: usize, list: &[usize], planted: Planted) {
         let mut memory = self.sims[place].memory.clone();
         memory

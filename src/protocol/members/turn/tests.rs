@@ -2,7 +2,8 @@
 
 use crate::protocol::members::tests::*;
 
-/// A member first reports only that it does not hear the dead one. For a moment the others may want to evict either of the two.
+/// At first a member reports only that it does not hear the dead one. For a moment the others may
+/// want to evict either of the two.
 #[test]
 fn a_death_that_is_witnessed_while_something_else_is_proposed_is_acted_on_at_once() {
     let mut net = Net::cluster(3);
@@ -19,7 +20,7 @@ fn a_death_that_is_witnessed_while_something_else_is_proposed_is_acted_on_at_onc
 fn a_proposer_that_dies_is_taken_over() {
     let mut net = Net::cluster(5);
     net.power_off(4);
-    // Right after the proposal for the eviction went out, the proposer dies, too.
+    // The proposer dies too, right after it has proposed the eviction.
     net.until(4_000, "a vote", |net| {
         net.sims[1].node.vote().agreement().voted()
     });

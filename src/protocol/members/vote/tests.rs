@@ -6,7 +6,7 @@ use crate::protocol::members::tests::*;
 fn a_death_that_is_witnessed_while_its_lease_is_waited_for_ends_the_wait_at_once() {
     let mut net = Net::cluster(3);
     net.kill(2);
-    // The two have noticed that nobody listens there, and wait until the lease has run out.
+    // The other two have had their connections refused, and wait for the lease to expire.
     net.run(20);
     let waits = |net: &Net| net.sims[..2].iter().any(|sim| sim.node.vote().is_waiting());
     assert!(waits(&net));

@@ -1,4 +1,4 @@
-//! Tests which view a node wishes for.
+//! Tests the choice of the desired view.
 
 use crate::protocol::members::tests::*;
 
@@ -14,7 +14,7 @@ fn an_even_split_suspends_both_sides_and_heals_without_eviction() {
     assert_eq!(net.sims[0].node.view().epoch, epoch);
 }
 
-/// A lost node is back, and asks to be admitted, before the others have voted its last life out.
+/// A lost node restarts and asks to join before the others have evicted its previous incarnation.
 #[test]
 fn nobody_is_admitted_with_a_view_that_may_bring_a_loss_to_accept() {
     let mut node = five_that_refuse().sims[0].node.clone();
