@@ -1,10 +1,11 @@
 //! The data protocol under every order of messages, crashes, evictions, joins and leaves: see [`model`].
 //!
-//! Each configuration asserts how many states it has, so that neither the model nor a check can shrink unnoticed;
-//! where the protocol changes, the new number belongs into the same commit. Of each configuration `TEST_DEPTH=quick` visits the
-//! first states, and `merge` all, but for the largest ones. `nightly` visits all of these too, in half an hour and 6 GB of memory:
-//! `TEST_DEPTH=nightly cargo test --release --test rules model_ -- --nocapture --test-threads 1`. A release build cannot have the
-//! deliberate defects.
+//! Each configuration asserts its number of states, so that neither the model nor a check can
+//! shrink unnoticed. A change of the protocol updates the number in the same commit.
+//! `TEST_DEPTH=quick` visits the first states of each configuration, and `merge` visits all states,
+//! except in the largest configurations. `nightly` explores those in full too, in half an hour and
+//! 6 GB of memory: `TEST_DEPTH=nightly cargo test --release --test rules model_ -- --nocapture
+//! --test-threads 1`. A release build has no planted defects.
 //!
 //! An identity's number is its rank for the one key: 0 is the home. A joiner is a new or a restarted process.
 //!
@@ -40,7 +41,7 @@ const TOGETHER: Cfg = Cfg {
     ..THREE
 };
 
-/// One client, whose server may go to rest whenever it is idle.
+/// One client, whose actor may be passivated whenever it is idle.
 const RESTED: Cfg = Cfg {
     clients: 1,
     rests: 1,
@@ -68,7 +69,7 @@ const DEGRADED: Cfg = Cfg {
     ..THREE
 };
 
-/// Four members, of which a call may end two. One of them hosts no servers, and forwards the call.
+/// Four members, of which a call may crash two. One member hosts no actors, and forwards the call.
 const DEADLY: Cfg = Cfg {
     init: 0b1111,
     frontends: 0b1000,
@@ -77,7 +78,7 @@ const DEADLY: Cfg = Cfg {
     crashes: 0,
     evicts: 2,
     slow_reports: false,
-    // The call would end nodes in the closure, too.
+    // The call would crash nodes in the liveness closure, too.
     live_every: 0,
     ..THREE
 };
@@ -103,16 +104,18 @@ struct Explored {
     unreached: Vec<&'static str>,
 }
 
-/// So many states are visited of a configuration that is too large for the depth; a quarter of them at `TEST_DEPTH=quick`.
+/// How many states are visited of a configuration that is too large for the test depth; a quarter
+/// of them at `TEST_DEPTH=quick`.
 const FIRST: usize = 2_000;
 
-/// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
+/// The depth bound at `TEST_DEPTH=quick`: a state is visited only if fewer steps lead to it.
 const STEPS: usize = 6;
 
-/// Visits the states of a configuration, at most about so many, or stops at the first violation of an invariant that counts.
+/// Visits up to about `states_max` states of a configuration. Stops at the first violation of an
+/// invariant that `counts` selects.
 fn explore(cfg: &Cfg, states_max: usize, counts: impl Fn(&str) -> bool) -> Explored {
     let start = Instant::now();
-    // To see whether a state heals takes longer than all else.
+    // The liveness check takes longer than everything else.
     let live_every = cfg.live_every * at_depth(8, 1, 1);
     let cfg = Cfg {
         live_every,
@@ -155,12 +158,14 @@ fn explore(cfg: &Cfg, states_max: usize, counts: impl Fn(&str) -> bool) -> Explo
     }
 }
 
-/// Every state of the configuration keeps every invariant, and there are exactly so many.
+/// Asserts that every state of the configuration keeps every invariant, and that there are exactly
+/// `states` states.
 fn holds(cfg: &Cfg, states: usize) {
     holds_within(cfg, states, at_depth(FIRST / 4, usize::MAX, usize::MAX));
 }
 
-/// Those that are visited keep every invariant. If these are all, there are exactly so many.
+/// Asserts that the visited states keep every invariant. If all states are visited, also asserts
+/// their number.
 fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
     let explored = explore(cfg, states_max, |_| true);
     if let Some((check, path)) = explored.violated {
@@ -187,7 +192,8 @@ fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
     assert_eq!(explored.states, states, "the number of states changed");
 }
 
-/// The same of all of these, or of the one with the number `ONLY`; of every fourth one at `TEST_DEPTH=quick`.
+/// The same for each configuration of the table, or for the one whose index is in `ONLY`; for every
+/// fourth one at `TEST_DEPTH=quick`.
 fn all_hold(table: &[(Cfg, usize)], states_max: usize) {
     let only: Option<usize> = std::env::var("ONLY").ok().and_then(|n| n.parse().ok());
     for (_, (cfg, states)) in table

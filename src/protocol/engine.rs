@@ -1,8 +1,9 @@
-//! The engine of a [`Part`](super::part::Part): the servers that it owns, its records, and its share of the directory.
+//! The replication engine of a [`Part`](super::part::Part): primary-backup replication of the
+//! actors that the shard owns, the records that it keeps, and its share of the directory.
 //!
 //! ```text
 //!            Request                               Put / PutAck
-//!   client ──────────▶ owner ── Run ──▶ server       ▲     │
+//!   client ──────────▶ owner ── Run ──▶ actor        ▲     │
 //!      ▲                 ▲  ◀── Ran ──   │           │     ▼
 //!      └──── Answer ─────┴───────────────┴────▶ keeper on another node
 //!
@@ -10,23 +11,24 @@
 //!   a new view:     Put, Hold ─▶ acks ─▶ Done ─▶ every member's Done: the barrier is complete
 //! ```
 //!
-//! The parts of a node are independent instances of the data protocol: each has its own barrier.
+//! The shards of a node are independent instances of the data protocol: each has its own barrier.
 //!
 //! # The files
 //!
-//! Each rule has a file, and keeps its state behind private fields. No rule gets the [`Engine`]: a struct of borrows, or the
-//! parameters of a function, list all that the rule may touch. A row of this table uses only itself and the rows below it.
+//! Each rule has a file, and keeps its state in private fields. No rule gets the [`Engine`]: a
+//! struct of borrows, or the parameters of a function, list everything that the rule may touch. A
+//! row of this table depends only on itself and the rows below it.
 //!
 //! | subject | files |
 //! | --- | --- |
-//! | which rule gets an input, and in which order | `machine` |
-//! | the way of a request | `intake`, `routing`, `forwards`, `suspects`, `timers` |
+//! | dispatch of inputs, and the order of the rules | `machine` |
+//! | the path of a request | `intake`, `routing`, `forwards`, `suspects`, `timers` |
 //! | the home of a key | `directory`, `inquiry`, `locate`, `census` |
 //! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
-//! | the slots, with the copies that they lack | `slots`, with `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
-//! | what waits, and its limits | `books`, `wanted`, `parked`, `moves` |
+//! | the slots, and their missing copies | `slots`, with `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
+//! | queues and their limits | `books`, `wanted`, `parked`, `moves` |
 //! | the view | `layout`, `proof`, `room`, `barrier`, `context`, `checks` |
-//! | vocabulary and containers, without rules | `messages`, `effect`, `store` |
+//! | types and containers, without rules | `messages`, `effect`, `store` |
 
 mod barrier;
 mod books;

@@ -7,10 +7,11 @@ use stateright::{Model, Property};
 use super::net::*;
 use super::world::*;
 
-/// Ticks after which a quiet cluster must have settled, and after which a request must be answered.
+/// The ticks within which a fault-free cluster must become quiescent, and within which a request
+/// must be answered.
 const SETTLE_TICKS: usize = 6;
 
-/// Rounds of messages without a tick after which the nodes must have fallen silent.
+/// The rounds of messages, without a tick, after which the nodes must have stopped sending.
 const ROUNDS_MAX: usize = 100;
 
 pub const I1: &str = "I1: at most one node per epoch answers writes";
@@ -47,7 +48,8 @@ fn is_durable(cfg: &Cfg, w: &World) -> bool {
         || cfg.has_all(w, Val::default(), acked)
 }
 
-/// What the home of the latest view would hand out, if it may, contains every acknowledged operation.
+/// If the home of the latest view has authority, the state that it would hand out contains every
+/// acknowledged operation.
 fn is_authority_whole(cfg: &Cfg, w: &World) -> bool {
     let acked = w.acked & !cfg.read_ops();
     let Some(home) = w.views[usize::from(w.last)]
@@ -76,7 +78,7 @@ fn has_duplicate(w: &World) -> bool {
     })
 }
 
-/// A share of the states, the same in every run.
+/// Whether the state is in a deterministic sample of one in `every` states.
 fn is_sample(w: &World, every: u64) -> bool {
     use std::hash::{Hash, Hasher};
     let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
@@ -84,8 +86,8 @@ fn is_sample(w: &World, every: u64) -> bool {
     every != 0 && hasher.finish().is_multiple_of(every)
 }
 
-/// Ends all faults: the dead are evicted, everybody installs the last view, everything that is sent arrives once, and time passes.
-/// None if too few members are left to serve.
+/// Ends all faults: dead nodes are evicted, all members install the last view, every message
+/// arrives once, and time passes. None if too few members are left to serve.
 fn calmed(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
     let mut w = w.clone();
     let view = w.views[usize::from(w.last)];
@@ -112,7 +114,8 @@ fn calmed(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
     Some(w)
 }
 
-/// One member is lost, and the memory stays short. Then every active node must answer a read of all that was promised.
+/// One member is lost, and memory stays short. Then every active node must answer a read, with all
+/// writes that were acknowledged or read.
 pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
     let is_owed = w.lost.count_ones() == 1 && cfg.promised(w) != 0;
     // A member that refuses copies is short of memory and full as well.
@@ -125,7 +128,8 @@ pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
         return Ok(());
     };
     let view = w.views[usize::from(w.last)];
-    // A passivation has crossed the loss. The home was done before it got the record, so the barrier would not wait for it as the owner.
+    // A passivation was concurrent with the loss. The home sent `Done` before it got the record, so
+    // the barrier would not wait for it as the owner.
     let is_done = |home: &Node| home.engine().done_sent() && !home.engine().is_complete();
     let is_passivated = w.rests < cfg.rests && w.living().all(|(_, it)| it.own().is_none());
     if is_passivated && view.home().and_then(|n| w.node(n)).is_some_and(is_done) {
@@ -143,7 +147,8 @@ pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// In a calm cluster, a move to any other member ends there, with the request that it has deferred.
+/// In a quiescent cluster, a move to any other member reaches that member, and the deferred request
+/// is answered.
 pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
     let Some(w) = calmed(cfg, w, false) else {
         return Ok(());
@@ -158,7 +163,7 @@ pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
         cfg.begin_move(&mut probe, owner, to);
         cfg.ask(&mut probe, owner, PROBE, false, None);
         cfg.rest(&mut probe, owner);
-        // No tick passes, so nothing waits to be sent again.
+        // No tick passes, so the move cannot rely on a retransmission.
         fall_silent(cfg, &mut probe);
         if !has(probe.acked, PROBE) || !owns(&probe, to) {
             return Err(format!("the move from {owner} to {to} fails: {probe:?}"));
@@ -167,14 +172,15 @@ pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Bounded liveness: the faults end, and all members have room. Then every active node must answer a request, and see all that was
-/// acknowledged; and the copies must be where the view wants them.
+/// Bounded liveness: the faults end, and all members have room. Then every active node must answer
+/// a request and see all acknowledged writes, and the copies must be where the view places them.
 pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
     let Some(w) = calmed(cfg, w, false) else {
         return Ok(());
     };
     let view = w.views[usize::from(w.last)];
-    // A suspect may wait for longer: until a reservation expires, or until another request claims a grant that was lost.
+    // A request on probation may wait longer: until a reservation expires, or until another request
+    // claims a grant that was lost.
     let is_empty = |it: &Engine| it.held_bytes() == 0 || it.has_suspects();
     let is_through = |node: &Node| node.engine().is_complete() && is_empty(node.engine());
     let mut active = iter(view.active()).filter_map(|n| w.node(n));
@@ -233,7 +239,7 @@ fn fall_silent(cfg: &Cfg, w: &mut World) {
     assert!(rounds < ROUNDS_MAX, "the nodes never fall silent: {w:?}");
 }
 
-/// Everything that is under way arrives, once. Whether there was anything.
+/// Delivers every message in flight, once. Returns whether there was anything to do.
 fn advance(cfg: &Cfg, w: &mut World) -> bool {
     let packets = std::mem::take(&mut w.net);
     let mut advanced = !packets.is_empty();
@@ -321,7 +327,7 @@ impl Model for Cfg {
                 },
             ));
         }
-        // That takes two views.
+        // Dropping a tombstone takes two views.
         if self.deletes && (self.leaves > 0 || self.joins + self.evicts > 1) {
             checks.push(Property::<Self>::sometimes(
                 "nothing is left of a deleted server",

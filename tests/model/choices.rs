@@ -1,4 +1,4 @@
-//! What can happen next, and what comes of it.
+//! The transitions of the model: the enabled actions, and the state after each.
 
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::part::Input;
@@ -7,7 +7,7 @@ use super::net::*;
 use super::world::*;
 
 impl Cfg {
-    /// What may happen next.
+    /// The actions that are enabled in this state.
     pub fn choices(&self, w: &World, acts: &mut Vec<Action>) {
         if w.flags != 0 {
             return;
@@ -142,7 +142,7 @@ impl Cfg {
                 w.sent[usize::from(client)] = true;
                 let op = self.op(&w, client);
                 w.must[usize::from(op)] = if self.direct {
-                    // And all that an answered reader has seen.
+                    // Also every operation that an answered read has seen.
                     let seen = |p: u8| w.seen[usize::from(p)].operations();
                     iter(w.acked).fold(w.acked, |all, p| all | seen(p))
                 } else if self.lacks_memory() {
@@ -217,7 +217,7 @@ impl Cfg {
                 self.set_room(&mut w, n, !has(last.worried, n));
             }
             Action::DropSurplus(n) => {
-                // The first one only finds the record.
+                // The first input only finds the record.
                 self.step(&mut w, n, Input::DropSurplus);
                 self.step(&mut w, n, Input::DropSurplus);
                 if w.node(n)?.rec().is_some() {
@@ -225,7 +225,7 @@ impl Cfg {
                 }
             }
             Action::Exit(n) => {
-                // Its barrier completed: what it held is elsewhere, so this is no loss.
+                // Its barrier has completed: its copies are on other nodes, so this is not a loss.
                 w.nodes[usize::from(n)] = None;
                 let view = w.views[usize::from(w.last)];
                 if has(view.members, n) {
@@ -236,7 +236,8 @@ impl Cfg {
                 }
             }
         }
-        // A client goes on when its operation is acknowledged; before that it may have sent the last one again.
+        // A client proceeds when its operation is acknowledged; before that it may have retried the
+        // last one.
         for client in 0..self.clients {
             let c = usize::from(client);
             while w.current[c] < self.ops && has(w.acked, self.op(&w, client)) {

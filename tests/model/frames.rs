@@ -1,7 +1,9 @@
-//! Copies and their acknowledgements in frames, as the program sends them: the outboxes and the counting are those that ship.
+//! Copies and their acknowledgements in frames, as a real node sends them: the outboxes and the
+//! frame numbering are production code.
 //!
-//! The model has one key, so that a frame has at most one copy. Everything else goes as a message of its own. A frame arrives once
-//! or never: where it came twice, the second would be acknowledged under a number that nobody waits for.
+//! The model has one key, so a frame has at most one copy. Everything else is sent as a separate
+//! message. A frame arrives once or never: a duplicate would be acknowledged under a number that
+//! nobody waits for.
 
 use std::convert::Infallible;
 
@@ -15,7 +17,7 @@ use super::loose;
 use super::net::*;
 use super::world::*;
 
-/// A frame as the network of the model keeps it.
+/// A frame as the model's network stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 pub struct Frame {
     number: u8,
@@ -90,7 +92,7 @@ impl FrameWriter for Page {
     }
 }
 
-/// Links of which only those to these peers have room.
+/// Links on which only these peers have room.
 struct RoomFor(Set);
 
 impl Links for RoomFor {
@@ -100,7 +102,7 @@ impl Links for RoomFor {
 }
 
 impl Node {
-    /// Takes in a frame.
+    /// Receives a frame.
     pub(super) fn take_in(&mut self, lease: Leased, from: u8, epoch: u8, frame: Frame) {
         let Frame {
             number,
@@ -148,7 +150,7 @@ impl Node {
 }
 
 impl Cfg {
-    /// The connections to these peers have room for the copies and acknowledgements that wait.
+    /// Sends the queued copies and acknowledgements to these peers, whose connections have room.
     pub fn put(&self, w: &mut World, from: u8, peers: Set) {
         let Some(node) = w.node_mut(from) else { return };
         let (epoch, mut sent) = (node.epoch(), Vec::new());

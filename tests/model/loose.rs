@@ -1,4 +1,5 @@
-//! Loose messages: a model splits the frames of a part, and delivers each message as a frame of its own.
+//! Loose messages: a model splits the frames of a shard, and delivers each message as a frame of
+//! its own.
 //!
 //! Such a frame has no number, so nobody acknowledges it. Its receiver answers a copy with a `PutAck` or a `HoldAck` instead.
 
@@ -18,7 +19,7 @@ pub fn take_out(part: &mut Part, links: &mut impl Links) -> Vec<(NodeId, Msg)> {
     all
 }
 
-/// Gives the part one message.
+/// Delivers one message to the shard.
 pub fn take_in(
     part: &mut Part,
     lease: Leased,

@@ -1,4 +1,5 @@
-//! The driver of the parts: it feeds them, plays their servers, and carries out their effects.
+//! The model's driver: it feeds the shards their inputs, simulates their actors, and executes their
+//! effects.
 
 use std::collections::VecDeque;
 use std::iter::from_fn;
@@ -39,12 +40,13 @@ impl Cfg {
         self.step(w, node, Input::Install { view, left });
     }
 
-    /// Nobody asks the server of a node for a while.
+    /// The actor of node `n` has been idle long enough to be passivated.
     pub fn rest(&self, w: &mut World, n: u8) {
         let Some((at, _)) = w.node(n).and_then(Node::own) else {
             return;
         };
-        // All that it answered is answered: another node may be next.
+        // This owner has sent all its answers: another node may be the next to answer in this
+        // epoch.
         let epoch = w.node(n).map_or(0, Node::epoch);
         w.acker[usize::from(epoch)].take_if(|acker| *acker == n);
         self.step(
@@ -66,7 +68,7 @@ impl Cfg {
         }
     }
 
-    /// Tells a node that members lack memory, or that none does.
+    /// Reports to a node that members lack memory, or that none does.
     pub fn set_room(&self, w: &mut World, n: u8, lacks: bool) {
         let ids = |set| iter(if lacks { set } else { 0 }).map(id).collect();
         let room = Room {
@@ -79,7 +81,8 @@ impl Cfg {
         self.step(w, n, Input::Room(Box::new(room)));
     }
 
-    /// Whether the part would take the packet now or could later; stale ones are answered with a view.
+    /// Whether the shard would accept the packet now or later. Stale packets are answered with a
+    /// view.
     pub fn is_deliverable(&self, w: &World, p: &Packet) -> bool {
         let Some(node) = w.node(p.to) else {
             return false;
@@ -90,7 +93,7 @@ impl Cfg {
         node.epoch() == p.epoch || (node.epoch() > p.epoch && self.takes_stale(&p.content))
     }
 
-    /// Whether the part would take it in a later epoch; only with a defect.
+    /// Whether the shard would accept this content in a later epoch; only with a planted defect.
     pub(super) fn takes_stale(&self, content: &Content) -> bool {
         match content {
             Content::Put { .. } | Content::PutAck { .. } => {
@@ -123,13 +126,14 @@ impl Cfg {
             node.epoch(),
         );
         if let Content::Hold { at, val } = p.content
-            // Without a state it says nothing new.
+            // A Hold without a state carries no new information.
             && !val.is_blank()
             && own.is_none()
             && authority
             && at_epoch == p.epoch
         {
-            // The same generation with a later version is possible: what a leaver never got acknowledged.
+            // A later version of the same generation is possible: a leaver's write that was never
+            // acknowledged.
             let known = rec.is_some_and(|(rec, ..)| rec.gen_ == at.gen_ || rec >= at);
             if !known {
                 w.flags |= flags::SURPRISE;
@@ -144,7 +148,7 @@ impl Cfg {
         self.play(w, p.to, p.arrival());
     }
 
-    /// Every member said `Done`, and the node has not used that yet.
+    /// Whether every member has sent `Done`, and the node has not completed its barrier yet.
     pub fn may_complete(&self, w: &World, n: u8) -> bool {
         w.node(n).is_some_and(|node| {
             let epoch = usize::from(node.epoch());
@@ -170,7 +174,7 @@ impl Cfg {
         }
     }
 
-    /// The server of a node handles a request, when it gets to it.
+    /// The actor of a node handles its oldest queued request.
     pub fn run_oldest(&self, w: &mut World, n: u8) {
         let mut oldest = None;
         w.change(n, |node| oldest = node.running.pop_front());
@@ -183,7 +187,7 @@ impl Cfg {
         self.play(w, n, Event::Input(input));
     }
 
-    /// Feeds an event to a node, and then whatever follows from it at once.
+    /// Feeds an event to a node, and then all events that follow from it immediately.
     pub(super) fn play(&self, w: &mut World, n: u8, event: Event) {
         let mut events = VecDeque::from([(n, event)]);
         loop {
@@ -205,7 +209,7 @@ impl Cfg {
         }
     }
 
-    /// Gives an event to the part of a node, or to its server.
+    /// Passes an event to the shard of a node, or to its actor.
     fn feed(&self, w: &mut World, n: u8, event: Event) {
         let is_leased = self.is_leased(w, n);
         let Some(node) = w.node_mut(n) else { return };
@@ -238,7 +242,8 @@ impl Cfg {
         }
     }
 
-    /// Takes all that a part has to say. `relays`: it only passes on the answer of an owner.
+    /// Drains the effects and messages of a shard. `relays`: the shard only relays the answer of an
+    /// owner.
     fn carry_out(&self, w: &mut World, n: u8, relays: bool, events: &mut VecDeque<(u8, Event)>) {
         let Some(Node { part, .. }) = w.node_mut(n) else {
             return;
@@ -264,7 +269,7 @@ impl Cfg {
         }
     }
 
-    /// The server handles a request. Returns what its part hears of that.
+    /// The actor handles a request. Returns the resulting event for its shard.
     fn run(&self, w: &mut World, n: u8, given: Given) -> Option<Event> {
         let node = w.node(n)?;
         let Given {
@@ -273,7 +278,7 @@ impl Cfg {
             has_id,
             direct,
         } = given;
-        // The server's state is what it handed over last, which is the part's.
+        // The actor's state is the one that it reported last, which the shard has.
         let own = node.own().filter(|(at, _)| u64::from(at.gen_) == gen_);
         let Some((_, mut val)) = own else {
             return direct.then(|| asked(op));
@@ -291,7 +296,8 @@ impl Cfg {
             })
         };
         if is_condemned && !known {
-            // The report of a crash tells nothing of the state: here it is no answer.
+            // A crash report reveals nothing about the state, so the model does not count it as an
+            // answer.
             return Some(outcome(Ran::Unknown));
         }
         if self.deadly && op == DEADLY && !known {
@@ -310,7 +316,8 @@ impl Cfg {
         Some(outcome(Ran::Done { reply, data }))
     }
 
-    /// A call ends its node. No call may do that to a third one, nor to the second one while copies are missing.
+    /// A call crashes its node. No call may crash a third node, nor a second one while copies are
+    /// missing.
     fn die(&self, w: &mut World, n: u8) {
         w.deaths += 1;
         match self.may_lose(w, n).filter(|_| w.deaths <= 2) {
@@ -372,7 +379,7 @@ impl Cfg {
             Effect::Start { .. } | Effect::Stop { .. } => {
                 let mut gone = VecDeque::new();
                 w.change(n, |node| gone = std::mem::take(&mut node.running));
-                // What it had from clients goes to the part.
+                // The requests that clients gave the actor directly go to the shard.
                 let direct = gone.into_iter().filter(|given| given.direct);
                 events.extend(direct.map(|given| (n, asked(given.op))));
             }
@@ -406,7 +413,8 @@ impl Cfg {
             | Effect::Progress(_, Progress::Sent)
             | Effect::GaveUp(_)
             | Effect::TurnOver(_) => {}
-            // The model chooses itself when a server answers a read, when it rests, and when a view follows.
+            // The model itself chooses when an actor answers a read, when it is passivated, and
+            // when the view changes.
             Effect::Readable { .. } | Effect::Stateless { .. } | Effect::Renew(_) => {}
             Effect::Cast(_)
             | Effect::CastsDropped(_)
@@ -418,7 +426,7 @@ impl Cfg {
         }
     }
 
-    /// An owner answers: what it says must agree with all that was said before.
+    /// An owner answers. Checks that the answer is consistent with all earlier answers.
     pub(super) fn acknowledge(&self, w: &mut World, n: u8, op: u8, val: Val) {
         let Some(epoch) = w.node(n).map(|node| usize::from(node.epoch())) else {
             return;
@@ -448,7 +456,7 @@ impl Cfg {
     }
 }
 
-/// The part gets a request that its client gave to a server which has ended since.
+/// The shard gets a request that its client gave to an actor that has since stopped.
 fn asked(op: u8) -> Event {
     Event::Call {
         op,
@@ -457,7 +465,8 @@ fn asked(op: u8) -> Event {
     }
 }
 
-/// Whether the keepers of the owner `n` have that operation, but for those that are dead or in another view.
+/// Whether the keepers of the owner `n` have this operation, except for keepers that are dead or in
+/// another view.
 fn is_kept(w: &World, n: u8, op: u8) -> bool {
     let Some(owner) = w.node(n) else { return true };
     let keepers = owner.engine().acked_by(&KEY).iter();

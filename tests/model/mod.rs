@@ -1,13 +1,15 @@
-//! The data protocol, model-checked as it runs: the nodes are real `Part`s, and everything around them is abstract.
+//! A model check of the data protocol as it ships: the nodes are real `Part`s, and everything
+//! around them is abstract.
 //!
 //! ```text
-//!   view service ──Install──▶ ┌──────────┐ ──next_frame──▶ net: a set of messages, each
-//!   clients ─────────Call───▶ │ Part × 5 │ ◀──take_in───── delivered never, late, often,
-//!   server ◀──────Run, Ran──▶ └──────────┘                 in any order
+//!   view service ──Install──▶ ┌───────────┐ ──next_frame──▶ net: a set of messages, each
+//!   clients ─────────Call───▶ │ Shard × 5 │ ◀──take_in───── delivered never, late, often,
+//!   actor ◀───────Run, Ran──▶ └───────────┘                 in any order
 //! ```
 //!
-//! [`net`] holds the vocabulary, [`world`] the state, [`choices`] what can happen, [`machine`] the driver, [`loose`] and [`frames`]
-//! how messages and copies travel, [`checks`] the invariants; [`tidy`] drops what has no effect any more.
+//! [`net`] holds the basic types, [`world`] the state, [`choices`] the transitions, [`machine`] the
+//! driver, [`loose`] and [`frames`] the transport of messages and copies, and [`checks`] the
+//! invariants. [`tidy`] drops state that no longer has any effect.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 

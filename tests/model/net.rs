@@ -1,4 +1,5 @@
-//! The vocabulary of the model: node sets, operations, and messages small enough to be counted by the million.
+//! The basic types of the model: node sets, operations, and messages that are compact enough for
+//! millions of states.
 
 use std::sync::LazyLock;
 
@@ -13,7 +14,7 @@ use statekeeper::protocol::view::View;
 
 use super::frames::Frame;
 
-/// Identities, members and joiners together.
+/// The number of node identities, members and joiners together.
 pub const NODES: usize = 5;
 
 /// A set of identities or of operations.
@@ -31,7 +32,7 @@ pub fn iter(set: Set) -> impl Iterator<Item = u8> {
     (0..8u8).filter(move |i| has(set, *i))
 }
 
-/// The line of views that the model plays in; a joiner comes from another one.
+/// The cluster that the model simulates. A joiner comes from another cluster.
 pub const MAIN: ClusterId = ClusterId(7);
 
 /// The only key.
@@ -103,7 +104,7 @@ impl Membership {
         }
     }
 
-    /// The view of that epoch, in which the nodes of `frontends` host no server type.
+    /// The view of this epoch, in which the nodes of `frontends` host no actor type.
     pub fn view(self, epoch: u8, frontends: Set, together: Set, backups: u32) -> View {
         let mut members: Vec<Member> = iter(self.members)
             .map(|n| {
@@ -138,18 +139,19 @@ impl Membership {
     }
 }
 
-/// The operation that deletes the server.
+/// The operation that deletes the actor.
 pub const DELETE: u8 = 6;
 
-/// Set in the state of a deleted server, until it is asked again.
+/// Set in the state of a deleted actor, until it is called again.
 const GONE: u16 = 1 << 10;
 
-/// The server's state: how often each operation was applied, two bits each. A deleted one remembers them as well, as requests.
+/// The actor's state: how often each operation was applied, two bits each. A deleted actor keeps
+/// the counts, as its dedup window.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord, Default)]
 pub struct Val(pub u16);
 
-/// Every value, encoded as snapshots are: first whether there is a state. So none is allocated while millions of states are
-/// visited.
+/// Every value, serialized like a snapshot: the first byte is whether there is a state. So no value
+/// is allocated while millions of states are visited.
 static ENCODED: LazyLock<&'static [u8]> = LazyLock::new(|| {
     let encode = |value: u16| {
         let [low, high] = value.to_le_bytes();
@@ -173,7 +175,7 @@ impl Val {
         }
     }
 
-    /// Whether the server was never asked, or deleted and not asked since.
+    /// Whether the actor was never called, or was deleted and not called since.
     pub fn is_blank(self) -> bool {
         self == Self::default() || self.0 & GONE != 0
     }
@@ -201,7 +203,7 @@ impl Val {
         Blob::from(&ENCODED[at..at + 3])
     }
 
-    /// The inverse of [`Val::encode`]; a new server's state is empty.
+    /// The inverse of [`Val::encode`]; a new actor's state is empty.
     pub fn decode(data: &[u8]) -> Self {
         match *data {
             [] => Self(0),
@@ -211,7 +213,7 @@ impl Val {
     }
 }
 
-/// Set in an operation whose request is condemned: nodes have died with it.
+/// Set in an operation whose request is quarantined: nodes died while they had it.
 pub const CONDEMNED: u8 = 1 << 7;
 
 pub fn request(op: u8, again: bool) -> Request {
@@ -235,7 +237,7 @@ pub fn op_of(request: &Request) -> u8 {
     }
 }
 
-/// What the server answers: which operation, and the state that it left.
+/// The actor's reply: the operation, and the state after it.
 pub fn encode_reply(op: u8, val: Val) -> Blob {
     let [low, high] = val.0.to_le_bytes();
     Blob::from(&[op, low, high])
@@ -269,7 +271,7 @@ impl Version {
     }
 }
 
-/// A message as the network of the model keeps it.
+/// A message as the model's network stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 pub enum Content {
     Claim {
@@ -327,7 +329,8 @@ pub enum Content {
 }
 
 impl Content {
-    /// Translates a message of a part. The model leaves some out: it keeps `Done` apart, and nobody locates.
+    /// Converts a message of a shard. The model omits some: it tracks `Done` separately, and has no
+    /// locate queries.
     pub fn of(msg: &Msg) -> Option<Self> {
         Some(match msg {
             Msg::Claim { rests, .. } => Self::Claim {
@@ -418,7 +421,7 @@ impl Content {
         })
     }
 
-    /// What the part hears.
+    /// The message that the shard receives.
     pub fn msg(self) -> Msg {
         let key = KEY.clone();
         let data = |val: Val| {
@@ -504,7 +507,7 @@ impl Content {
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 pub struct Packet {
     pub epoch: u8,

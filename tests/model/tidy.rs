@@ -1,4 +1,5 @@
-//! What is noted after every step, and what is dropped, since it can never again have an effect.
+//! The bookkeeping after every step, and state space reduction: drops what can never have an effect
+//! again.
 
 use std::sync::Arc;
 
@@ -6,7 +7,8 @@ use super::net::*;
 use super::world::*;
 
 impl Cfg {
-    /// The losses if `m` is lost too; none if that is more than must be survived.
+    /// The set of lost nodes if `m` is lost too. None if that is more than the protocol must
+    /// survive.
     pub(super) fn may_lose(&self, w: &World, m: u8) -> Option<Set> {
         let lost = w.lost | bit(m) & w.views[usize::from(w.last)].members;
         let are_few = lost.count_ones() <= u32::from(w.limit);
@@ -15,7 +17,7 @@ impl Cfg {
         stands.then_some(lost)
     }
 
-    /// What holds after every action, and what is dropped.
+    /// Runs after every action: updates the flags and the losses, and drops irrelevant state.
     pub fn finish(&self, w: &mut World) {
         for node in w.nodes.iter_mut().flatten().filter(|node| node.dirty) {
             Arc::make_mut(node).seal();
@@ -70,11 +72,11 @@ impl Cfg {
     pub(super) fn may_matter(&self, w: &World, p: &Packet) -> bool {
         let Some(to) = w.node(p.to) else { return false };
         if let Content::Frame(_) = p.content {
-            // Its sender waits for an answer, even if it says that nothing counts.
+            // Its sender waits for an acknowledgement, even one that voids all copies.
             return true;
         }
         let now = to.epoch() == p.epoch;
-        // Where servers go to rest, an owner of this epoch can become its owner again.
+        // With passivation, an owner of this epoch can become the owner again.
         let rests = self.rests > 0;
         let may_rest = w.rests > 0;
         if to.epoch() > p.epoch && !self.takes_stale(&p.content) {
@@ -114,12 +116,13 @@ impl Cfg {
                 });
                 !(now && merged && !counts) || self.deletes
             }
-            // Acknowledged is a version of its own: no later Hold has it again.
+            // The acknowledged version is unique: no later Hold has it again.
             Content::HoldAck { at } if rests && now => {
                 to.rec().is_some_and(|(rec, ..)| rec == at)
                     && !to.engine().is_held_by(&KEY, &id(p.from))
             }
-            // The home that has authority asks no more, and hears no more. It keeps it until the next view.
+            // A home with authority neither requests nor reads reports, and keeps its authority
+            // until the next view.
             Content::Inquire => from.is_some_and(|from| from.epoch() == p.epoch && !knows(from)),
             Content::Report { .. } => !knows(to),
             Content::Erase { .. } => now,
@@ -135,7 +138,7 @@ impl Cfg {
     }
 }
 
-/// Whether a home knows who has the key, without asking.
+/// Whether a home knows the owner of the key without a key recovery.
 fn knows(home: &Node) -> bool {
     home.own().is_some() || home.engine().has_authority(&KEY)
 }
@@ -150,7 +153,7 @@ fn acked(node: &Node, keeper: u8) -> Option<u8> {
         .find(|(id, _)| *id == keeper);
     match found {
         Some((_, ver)) => ver.map(|ver| ver as u8),
-        // Its acknowledgement counts for nothing.
+        // The acknowledgement of a node that is not a keeper has no effect.
         None => Some(u8::MAX),
     }
 }

@@ -1,14 +1,15 @@
-//! The state space: what can happen to a cluster of real parts.
+//! The state space: the configurations, states and actions of a cluster of real shards.
 //!
-//! Reductions, each of which leaves out only what another path of the model has too:
+//! Each of these reductions omits only behaviour that another path of the model also has:
 //! - the last missing `Done` is the one that matters, so one action delivers all of them ([`Action::Complete`]);
-//! - a `HoldAck` arrives at once where no server goes to rest: its delay could only delay the receiver's own `Done`, which
-//!   may be late by itself;
-//! - in large configurations, a report arrives at once: what it says holds until the next view, or until the home knows
-//!   everything by the barrier (`slow_reports` drops that);
-//! - a forwarded request and its answer arrive at once if the receiver is in the same epoch, else when it gets there;
-//! - where servers go to rest, an `OwnerIs` arrives once for each time that it is sent: each may send a request one node
-//!   further, and if it came for ever, the request would go in circles for ever;
+//! - without passivation, a `HoldAck` arrives at once: its delay could only delay the receiver's
+//!   own `Done`, which may be late anyway;
+//! - in large configurations, a report arrives at once: it stays true until the next view, or until
+//!   the barrier gives the home authority (`slow_reports` disables this);
+//! - a forwarded request and its answer arrive at once if the receiver is in the same epoch,
+//!   otherwise when it reaches that epoch;
+//! - with passivation, an `OwnerIs` arrives once for each time that it is sent: each may send a
+//!   request one node further, so unlimited duplicates would cause an endless forwarding loop;
 //! - messages that can never again have an effect are dropped, so that equal futures are one state.
 
 use std::collections::VecDeque;
@@ -33,7 +34,7 @@ pub const PROBE: u8 = 7;
 /// The same for a probe that only reads.
 pub const READ_PROBE: u8 = 5;
 
-/// The operation that ends its node, where there is one.
+/// The operation that crashes its node, in configurations that have one.
 pub const DEADLY: u8 = 0;
 
 /// One configuration.
@@ -50,19 +51,20 @@ pub struct Cfg {
     pub evicts: u8,
     pub joins: u8,
     pub leaves: u8,
-    /// How often an idle server goes to rest.
+    /// How often an idle actor is passivated.
     pub rests: u8,
-    /// How often an owner begins a move. To complete it takes one of the `rests`.
+    /// How often an owner begins a move. Completing a move uses up one of the `rests`.
     pub moves: u8,
     /// The members that refuse copies, that are short of memory, and that are full. At first all nodes know that.
     pub refusing: Set,
     pub short: Set,
     pub full: Set,
-    /// How often one node changes its mind about whether any member lacks memory.
+    /// How often a node's belief about whether any member lacks memory changes.
     pub room_changes: u8,
-    /// The last operation of the only client deletes the server.
+    /// The last operation of the only client deletes the actor.
     pub deletes: bool,
-    /// The first operation of the first client ends the node that handles it. Only dead nodes are evicted.
+    /// The first operation of the first client crashes the node that handles it. Only dead nodes
+    /// are evicted.
     pub deadly: bool,
     /// No more losses between two complete syncs than there are backups.
     pub constrained: bool,
@@ -70,27 +72,29 @@ pub struct Cfg {
     pub reads: bool,
     /// A node stops answering clients before a view without it is decided.
     pub lease: bool,
-    /// The server takes its time, so that several requests and versions are under way.
+    /// The actor is slow, so several requests and versions are in flight.
     pub slow_server: bool,
-    /// Clients give the server of their node its requests past the part, as long as there is one.
+    /// Clients call an actor on their own node directly, bypassing the shard.
     pub direct: bool,
-    /// A Put leaves when the connection has room, with the state of then.
+    /// A Put is sent only when the connection has room, with the state at that time.
     pub slow_puts: bool,
-    /// Copies and their acknowledgements travel in frames, as in the program; else each is a message of its own.
+    /// Copies and their acknowledgements travel in frames, as between real nodes. Otherwise each is
+    /// a separate message.
     pub framed: bool,
     /// How often a node gives up a frame whose acknowledgement is late.
     pub give_ups: u8,
-    /// What a member reports of the key takes its time to arrive, too.
+    /// The reports of a key recovery are delayed, too.
     pub slow_reports: bool,
     /// Requests may go to any other member first, as if it had been the owner a moment ago.
     pub hints: bool,
-    /// The nodes that do not host the server type of the key.
+    /// The nodes that do not host the actor type of the key.
     pub frontends: Set,
-    /// The nodes that share a machine, and may be lost together. Each other one has its own. 0: nobody says where it runs.
+    /// The nodes that share a machine, and may be lost together. Each other node has its own
+    /// machine. 0: no node reports its site.
     pub together: Set,
-    /// Check the liveness closure in one state of so many; 0: never.
+    /// Check the liveness closure in one of this many states; 0: never.
     pub live_every: u64,
-    /// A rule of the parts that is broken on purpose.
+    /// A rule of the shards that is broken on purpose.
     pub planted: Planted,
 }
 
@@ -146,7 +150,7 @@ impl Cfg {
         self.refusing | self.short | self.full != 0
     }
 
-    /// The writes that a client was told of, or has read.
+    /// The writes that were acknowledged to a client, or that a client has read.
     pub fn promised(&self, w: &World) -> Set {
         let reads = iter(w.acked & self.read_ops());
         let read = reads.fold(0, |all, op| all | w.seen[usize::from(op)].operations());
@@ -172,8 +176,8 @@ impl Cfg {
         view
     }
 
-    /// Whether a state has all of these operations, as far as it has to: what was before a deletion is gone with it, all of it,
-    /// once nothing is left of the deleted server.
+    /// Whether a state contains all of these operations that it must contain. Once nothing is left
+    /// of a deleted actor, all operations from before the deletion are gone.
     pub fn has_all(&self, w: &World, val: Val, ops: Set) -> bool {
         if self.is_anew(w, val) {
             let before = w.must[usize::from(DELETE)] | bit(DELETE);
@@ -182,28 +186,28 @@ impl Cfg {
         val.contains(ops)
     }
 
-    /// Whether that may be the state of a server that began after the deletion.
+    /// Whether this may be the state of an actor that was created after the deletion.
     pub fn is_anew(&self, w: &World, val: Val) -> bool {
         let is_sent = has(w.acked, DELETE) || w.sent[0] && w.current[0] == self.ops - 1;
         self.deletes && is_sent && val.operations() & w.must[usize::from(DELETE)] == 0
     }
 }
 
-/// A request that the server of one generation was given, with its id or without.
+/// A request that was passed to the actor of one generation, with or without its id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Given {
     pub gen_: u64,
     pub op: u8,
     pub has_id: bool,
-    /// By its client itself, past the part.
+    /// Whether its client passed it directly, bypassing the shard.
     pub direct: bool,
 }
 
-/// A living node: the real part, and what its driver has in hand.
+/// A live node: the real shard, and the state of its driver.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub part: Part,
-    /// Requests that the server was given.
+    /// The requests that were passed to the actor.
     pub running: VecDeque<Given>,
     /// Whether it changed since its hash was computed.
     pub(super) dirty: bool,
@@ -232,7 +236,7 @@ impl Node {
         self.dirty = false;
     }
 
-    /// The peers that get something when the connection has room.
+    /// The peers for which frames are queued until the connection has room.
     pub fn due(&self) -> Set {
         self.part.ready_peers().map(|peer| bit(index(peer))).sum()
     }
@@ -241,7 +245,7 @@ impl Node {
         self.part.engine()
     }
 
-    /// The installed epoch of the main line; 0 for a joiner that was not admitted yet.
+    /// The installed epoch of the main cluster; 0 for a joiner that was not admitted yet.
     pub fn epoch(&self) -> u8 {
         if self.engine().view().cluster == MAIN {
             self.engine().epoch().0 as u8
@@ -257,7 +261,7 @@ impl Node {
             .map(|(gen_, ver, data)| (Version::of(gen_, ver), Val::decode(data)))
     }
 
-    /// Whether its server can go to rest.
+    /// Whether its actor can be passivated.
     pub fn may_rest(&self) -> bool {
         let gen_ = self.engine().owns(&KEY);
         gen_.is_some_and(|gen_| self.engine().may_rest(&KEY, gen_))
@@ -298,21 +302,21 @@ impl Hash for Node {
     }
 }
 
-/// What was seen to be wrong; a state with a flag is a counterexample.
+/// The violations that were observed. A state with a flag is a counterexample.
 pub mod flags {
-    /// I1: two nodes answered writes in one epoch, and neither had put the server to rest before.
+    /// I1: two nodes answered writes in one epoch, and neither had passivated the actor before.
     pub const TWO_ACKERS: u8 = 1;
     /// I1': two nodes own the key in one epoch at one time.
     pub const TWO_OWNERS: u8 = 2;
     /// I2: an answer misses something that was acknowledged before.
     pub const LOST: u8 = 4;
-    /// The part itself says that an invariant does not hold.
+    /// The shard itself reports a violated invariant.
     pub const BROKEN: u8 = 8;
     /// A home with authority learns of a record that it should have known.
     pub const SURPRISE: u8 = 16;
-    /// A node owns the key that does not host its server type.
+    /// The key is owned by a node that does not host its actor type.
     pub const GUEST: u8 = 32;
-    /// A call ended a third node, or a second one while copies were missing.
+    /// A call crashed a third node, or a second one while copies were missing.
     pub const DEADLY: u8 = 64;
     /// A write was answered that a keeper lacks.
     pub const UNKEPT: u8 = 128;
@@ -325,11 +329,11 @@ pub struct World {
     pub views: [Membership; EPOCHS],
     pub last: u8,
     pub nodes: [Option<Arc<Node>>; NODES],
-    /// Sorted; nothing is ever lost from it but by being never delivered.
+    /// Sorted. Message loss is modelled only by never delivering a packet.
     pub net: Vec<Packet>,
-    /// By epoch: who said that its copies are in place.
+    /// By epoch: the nodes that have sent `Done`.
     pub done: [Set; EPOCHS],
-    /// By epoch: who of them said as well that it has nothing left of the views before.
+    /// By epoch: the nodes whose `Done` also reported that they hold nothing from earlier views.
     pub clean: [Set; EPOCHS],
     pub current: [u8; 2],
     pub sent: [bool; 2],
@@ -344,14 +348,14 @@ pub struct World {
     /// The nodes that believe that members lack memory.
     pub worried: Set,
     pub give_ups: u8,
-    /// How many nodes the deadly operation has ended.
+    /// How many nodes the poison operation has crashed.
     pub deaths: u8,
     pub acked: Set,
-    /// By epoch: who answers writes, until the server goes to rest there.
+    /// By epoch: the node that answers writes, until it passivates the actor.
     pub acker: [Option<u8>; EPOCHS],
     /// Lost since the last complete sync.
     pub lost: Set,
-    /// How many losses the last complete sync can stand.
+    /// How many losses the cluster tolerates after the last complete sync.
     pub limit: u8,
     /// Identities that ever were members.
     pub used: Set,
@@ -362,7 +366,7 @@ pub struct World {
     pub flags: u8,
 }
 
-/// What can happen.
+/// The actions of the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
     Send {
@@ -378,7 +382,7 @@ pub enum Action {
     Deliver(Packet),
     /// Every missing `Done` of its epoch arrives at the node.
     Complete(u8),
-    /// The server handles the oldest request that it was given.
+    /// The actor handles its oldest queued request.
     Run(u8),
     /// The connection has room for the state.
     PutNow {
@@ -400,15 +404,15 @@ pub enum Action {
     Replace(u8, u8),
     Leave(u8),
     Exit(u8),
-    /// The server goes to rest.
+    /// The actor is passivated.
     Rest(u8),
     Move {
         node: u8,
         to: u8,
     },
-    /// So many ticks pass that the node gives up its move.
+    /// Ticks pass until the node's move times out.
     Expire(u8),
-    /// The node changes its mind about the memory of the members.
+    /// The node's belief about the memory of the members changes.
     Room(u8),
     DropSurplus(u8),
 }
@@ -512,7 +516,7 @@ impl Packet {
 }
 
 impl World {
-    /// The node, if it lives.
+    /// The node, if it is alive.
     pub fn node(&self, n: u8) -> Option<&Node> {
         self.nodes[usize::from(n)].as_deref()
     }
@@ -521,7 +525,7 @@ impl World {
         (0..NODES as u8).filter_map(|n| self.node(n).map(|node| (n, node)))
     }
 
-    /// The node, if it lives, to change it.
+    /// Mutable access to the node, if it is alive.
     pub(super) fn node_mut(&mut self, n: u8) -> Option<&mut Node> {
         let node = Arc::make_mut(self.nodes[usize::from(n)].as_mut()?);
         node.dirty = true;
@@ -545,7 +549,7 @@ impl World {
         }
     }
 
-    /// Takes out of the net what arrives at once, and what never will.
+    /// Removes from the network the packets that arrive at once, and those that never will.
     pub(super) fn take_direct(&mut self, events: &mut VecDeque<(u8, Event)>) {
         for p in std::mem::take(&mut self.net) {
             let direct = matches!(

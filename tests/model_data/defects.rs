@@ -1,11 +1,11 @@
-//! Each deliberate defect of the data protocol violates a check, in a small configuration.
+//! Each planted defect of the data protocol violates a check, in a small configuration.
 
 use crate::model::checks::*;
 use statekeeper::protocol::defect::Defect;
 
 use super::*;
 
-/// So many states are looked through for a defect at `TEST_DEPTH=quick`.
+/// How many states are searched for a defect at `TEST_DEPTH=quick`.
 const FIRST_WITH_DEFECT: usize = 2_000;
 
 /// One client's operation, one crash and one eviction.
@@ -15,7 +15,7 @@ const ONE: Cfg = Cfg {
     ..THREE
 };
 
-/// And once more, by any node.
+/// The same with one retry, through any node.
 const RETRIED: Cfg = Cfg { retries: 1, ..ONE };
 
 /// A fourth node joins or replaces, and becomes the home.
@@ -28,7 +28,7 @@ fn new_home() -> Cfg {
     }
 }
 
-/// Its server goes to rest, and another client asks.
+/// The actor is passivated, and then called again.
 const RESTING: Cfg = Cfg {
     rests: 1,
     ops: 2,
@@ -279,7 +279,7 @@ fn a_move_without_a_drain_leaves_a_request_unanswered() {
     violates(I4, Defect::MoveWithoutDrain, MOVED);
 }
 
-/// The checks of safety alone.
+/// Only the safety checks.
 const REFUSED: Cfg = Cfg {
     live_every: 0,
     ..DEGRADED

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Rests beside several other events.
+/// Passivations, concurrent with several other events.
 #[test]
 fn everything_at_rest_that_fits() {
     let table = [
@@ -126,7 +126,8 @@ fn everything_at_rest_that_fits() {
     all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
 }
 
-/// All configurations of the executable specification that fit into memory, and more of the real part.
+/// All configurations of the executable specification that fit into memory, and further ones for
+/// the real shard.
 #[test]
 fn everything_that_fits() {
     let three = Cfg {

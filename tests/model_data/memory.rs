@@ -1,4 +1,5 @@
-//! Members that lack memory. A keeper takes the empty first version of an actor in any case, so a write may succeed or wait.
+//! Members that lack memory. A keeper always accepts the empty first version of an actor, so a
+//! write may succeed or wait.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Actors that move to another member. A move may also be given up, after some ticks or for a new view.
+//! Actors that move to another member. A move may also be cancelled, by a timeout or by a view
+//! change.
 
 use super::*;
 

@@ -53,7 +53,8 @@ fn several_versions_under_way() {
     );
 }
 
-/// The outboxes and the frames of the program, with acknowledgements that come when the frame was given up.
+/// The production outboxes and frames, with acknowledgements that arrive after the frame was given
+/// up.
 #[test]
 fn copies_in_frames() {
     let table = [
@@ -165,7 +166,7 @@ fn reads_under_a_lease() {
     );
 }
 
-/// Once the home hosts the server type, and once it does not.
+/// In one case the home hosts the actor type, and in the other it does not.
 #[test]
 fn nodes_that_host_nothing_pass_requests_on() {
     for (frontend, states) in [(0, 22_716), (2, 21_359)] {
@@ -182,7 +183,8 @@ fn nodes_that_host_nothing_pass_requests_on() {
     }
 }
 
-/// Whoever was the owner a moment ago, or never: a request that goes there first is answered once, and with the truth.
+/// A hint may name a former owner, or a node that never was one. A request that follows it is still
+/// answered once, and correctly.
 #[test]
 fn a_hint_may_be_wrong() {
     let table = [

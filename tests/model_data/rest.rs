@@ -1,4 +1,4 @@
-//! Servers that go to rest, and deleted ones.
+//! Passivated actors, and deleted ones.
 
 use super::*;
 
@@ -103,7 +103,7 @@ fn a_server_goes_to_rest_beside_a_join_or_a_leave() {
     );
 }
 
-/// It rests like any other, and two views later nothing is left of it.
+/// A deleted actor is passivated like any other, and its tombstone is gone two views later.
 #[test]
 fn a_deleted_server_is_forgotten() {
     const DELETED: Cfg = Cfg {

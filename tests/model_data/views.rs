@@ -1,4 +1,4 @@
-//! Nodes that join, leave and are lost, also by a call that ends them.
+//! Nodes that join, leave and are lost, also through a call that crashes them.
 
 use super::*;
 

@@ -1,9 +1,10 @@
-//! The barrier of a new view. Records forget owners that left, copies go where the view wants them, and each member says when
-//! its copies are in place. When all members have said so, the barrier is complete.
+//! The barrier that follows a view change. Records forget the owners that have left, copies move to
+//! where the new view places them, and each member sends `Done` when its copies are in place. The
+//! barrier is complete when all members have sent `Done`.
 //!
 //! Rule: **Barrier** (views).
 //!
-//! [`Barrier`] owns who has said `Done` in this view. It reads the layout.
+//! [`Barrier`] tracks which members have sent `Done` in this view. It reads the layout.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +19,16 @@ pub(super) struct Barrier {
     done_sent: bool,
     done_from: BTreeSet<NodeId>,
     complete: bool,
-    /// Whether this node has nothing left of earlier views: neither older copies nor requests. See `slots/blanks.rs`.
+    /// Whether this node is *clean*: it holds neither older copies nor requests from earlier views.
+    /// See `slots/blanks.rs`.
     clean_here: bool,
-    /// Whether this node and all members in `done_from` have nothing left of earlier views.
+    /// Whether this node and all members in `done_from` are clean.
     clean_everywhere: bool,
 }
 
 impl Barrier {
-    /// The barrier of a view that was just installed. `is_clean`: whether this node has nothing left of earlier views.
+    /// The barrier of a view that was just installed. `is_clean`: whether this node holds nothing
+    /// from earlier views.
     pub(super) fn open(is_clean: bool) -> Self {
         Self {
             done_sent: false,
@@ -53,12 +56,12 @@ impl Barrier {
         self.complete
     }
 
-    /// Whether no member that is done has anything left of earlier views.
+    /// Whether this node and all members that have sent `Done` are clean.
     pub(super) fn is_clean(&self) -> bool {
         self.clean_everywhere
     }
 
-    /// Tells all members that the copies of this node are in place.
+    /// Sends `Done` to all members: the copies of this node are in place.
     pub(super) fn say_done(&mut self, layout: &Layout, out: &mut dyn Effects) {
         self.done_sent = true;
         self.done_from.insert(layout.me().clone());
@@ -66,14 +69,14 @@ impl Barrier {
         out.push(Effect::Progress(layout.epoch(), Progress::Sent));
     }
 
-    /// Sends our `Done` again while that of another member is missing.
+    /// Retransmits our `Done` while the `Done` of another member is missing.
     pub(super) fn resend(&self, layout: &Layout, out: &mut dyn Effects) {
         if self.done_sent && !self.complete {
             self.send_to_all(layout, out);
         }
     }
 
-    /// Takes the `Done` of a member, whose copies are in place. If that member lacks ours, sends it again.
+    /// Records the `Done` of a member. Retransmits our own if that member has not received it.
     pub(super) fn done(&mut self, from: &NodeId, heard: bool, clean: bool, out: &mut dyn Effects) {
         self.clean_everywhere &= clean;
         self.done_from.insert(from.clone());
@@ -82,7 +85,7 @@ impl Barrier {
         }
     }
 
-    /// Completes the barrier if all members are done. Returns true once in a view.
+    /// Completes the barrier if all members are done. Returns true only once per view.
     #[must_use]
     pub(super) fn try_complete(&mut self, layout: &Layout) -> bool {
         let completes = !self.complete && layout.view().ids().all(|id| self.done_from.contains(id));
@@ -90,7 +93,7 @@ impl Barrier {
         completes
     }
 
-    /// Wipes what no later step depends on.
+    /// Clears the state that no later step depends on, for the model checker.
     pub(super) fn forget_history(&mut self, has_blanks: bool) {
         if self.complete {
             self.done_from.clear();
@@ -104,7 +107,8 @@ impl Barrier {
         layout.peers().for_each(|to| self.send(to, out));
     }
 
-    /// Sends our `Done`, which says whether we have that of `to`. If not, `to` sends its `Done` again.
+    /// Sends our `Done`, which reports whether we have received the `Done` of `to`. If not, `to`
+    /// retransmits it.
     fn send(&self, to: &NodeId, out: &mut dyn Effects) {
         let (heard, clean) = (self.done_from.contains(to), self.clean_here);
         out.send(to, Msg::Done { heard, clean });

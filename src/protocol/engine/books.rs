@@ -1,17 +1,18 @@
-//! The books count and limit what waits in a part: requests until they are answered or given up, replies that wait for the keepers,
-//! and questions about where a server is.
+//! Accounting and quotas for the pending work of a shard: requests until they are answered or
+//! cancelled, replies that wait for the keepers, and locate queries.
 //!
-//! Rule: **Books** (owner).
+//! Rule: **Pending requests** (owner).
 //!
-//! [`Books`] owns the counts and their limits, and touches nothing else. No other rule counts: only the books can make a [`Pending`], a
-//! [`Handled`] or a [`Question`], or change its size, and they consume it when it ends. These values do not count themselves off on
-//! drop, since that takes a shared counter, and the models clone and hash a part.
+//! [`Books`] owns the counters and their limits, and touches nothing else. No other rule counts:
+//! only this type can create a [`Pending`], a [`Handled`] or a [`Question`] or change its size, and
+//! it consumes the value at the end. These values are not drop guards: that would need a shared
+//! counter, and the models clone and hash a shard.
 //!
 //! ```text
-//!   enter ──▶ Pending ──hold_reply──▶ Handled ──send_reply──▶ answered
-//!              │   ▲                     │
-//!              │   └─────drop_reply──────┘
-//!              └──finish, discard──▶ answered, or given up
+//!   enter ──▶ PendingRequest ──hold_reply──▶ HeldReply ──send_reply──▶ answered
+//!              │   ▲                            │
+//!              │   └─────────drop_reply─────────┘
+//!              └──finish, discard──▶ answered, or cancelled
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,8 @@ use crate::protocol::defect::Planted;
 use crate::protocol::ring::Issuer;
 use crate::protocol::types::{Key, NodeId, NodeName, RequestId};
 
-/// The most requests that are known to be refused. A copy comes some moments after the first one, so the latest are enough.
+/// The most refused requests that are remembered for deduplication. A duplicate arrives shortly
+/// after the original, so the latest are enough.
 const REFUSED_MAX: usize = 1_024;
 
 /// Where the answer to a request goes.
@@ -32,12 +34,12 @@ const REFUSED_MAX: usize = 1_024;
 pub enum Origin {
     /// A client of this node, by the driver's token.
     Local(u64),
-    /// A node that forwarded it, by that node's token.
+    /// The node that forwarded the request, and that node's token.
     Peer(NodeId, u64),
 }
 
 impl Origin {
-    /// Sends the answer to a request that is not in the books.
+    /// Sends the answer to a request that is not counted as pending.
     pub(super) fn answer(self, answer: Answer, out: &mut dyn Effects) {
         match self {
             Self::Local(token) => out.answer(token, answer),
@@ -49,7 +51,7 @@ impl Origin {
     }
 }
 
-/// A request that is in the books, and not answered yet.
+/// A request that is counted against the quota, and not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "the books count a request until they finish or discard it"]
 pub(super) struct Pending {
@@ -79,12 +81,13 @@ impl Pending {
         self.token().is_none()
     }
 
-    /// Notes that an earlier try may have been carried out.
+    /// Records that an earlier attempt may have been executed.
     pub(super) fn mark_as_retry(&mut self) {
         self.request.again = true;
     }
 
-    /// What we tell the client when this try ends with `answer`. A refusal does not say how an earlier try ended.
+    /// The answer for the client when this attempt ends with `answer`. The refusal of a retry
+    /// becomes `Unknown`, since an earlier attempt may have been executed.
     fn outcome(&self, answer: Answer) -> Answer {
         match answer {
             Answer::Overloaded
@@ -116,7 +119,7 @@ impl Pending {
 #[must_use = "the books count a reply until they send or drop it"]
 pub(super) struct Handled {
     ver: u64,
-    /// Whether the request has changed nothing, and is no retry of one that may have.
+    /// Whether the request changed nothing, and is not a retry of one that may have been a write.
     is_read: bool,
     pending: Pending,
     reply: Blob,
@@ -132,7 +135,7 @@ impl Handled {
         self.is_read
     }
 
-    /// Wipes what only the rules for full members read.
+    /// Clears the field that only the rules for full members read, for the model checker.
     pub(super) fn forget_history(&mut self) {
         self.is_read = false;
     }
@@ -150,7 +153,7 @@ impl Handled {
     }
 }
 
-/// The question of a client about where a server is.
+/// A client's query for the location of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "the books count a question until they close it"]
 pub(super) struct Question(Key);
@@ -161,19 +164,19 @@ impl Question {
     }
 }
 
-/// Counts what waits in a part.
+/// Counts and limits the pending requests, replies and queries of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Books {
-    /// How many requests wait.
+    /// The number of pending requests.
     pending: usize,
     pending_max: usize,
-    /// The bytes of all requests, replies and questions.
+    /// The bytes of all requests, replies and queries.
     bytes: usize,
     bytes_max: usize,
-    /// The requests that peers forwarded, so that we do not queue one again when a peer sends it again.
+    /// The pending requests that peers forwarded, to deduplicate their retransmissions.
     peer_requests: PeerRequests,
-    /// The requests of peers that were answered before their turn, in this epoch. Nothing else remembers them, and the peer may have
-    /// sent a copy meanwhile.
+    /// The requests of peers that were answered before their turn, in this epoch. Nothing else
+    /// remembers them, and a retransmission may already be in flight.
     refused: BTreeMap<(u64, NodeId), Blob>,
     /// Issues the ids of the requests that we forward for clients of this node.
     issuer: Issuer,
@@ -212,17 +215,17 @@ impl Books {
         self.bytes_max
     }
 
-    /// Whether `bytes` more may wait.
+    /// Whether `bytes` more fit into the quota.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.bytes.saturating_add(bytes) <= self.bytes_max
     }
 
-    /// Whether this request may wait, too.
+    /// Whether this request fits into the quota.
     pub(super) fn has_room_for(&self, request: &Request) -> bool {
         self.pending < self.pending_max && self.has_room(request.weight())
     }
 
-    /// Counts a request that is taken in.
+    /// Counts an accepted request.
     pub(super) fn enter(&mut self, origin: Origin, request: Request) -> Pending {
         self.pending += 1;
         self.bytes += request.weight();
@@ -237,7 +240,8 @@ impl Books {
         pending.origin.answer(answer, out);
     }
 
-    /// Ends a request without an answer: its client has given up, or its peer forwards it again.
+    /// Ends a request without an answer: its client has cancelled it, or its peer will forward it
+    /// again.
     pub(super) fn discard(&mut self, pending: Pending) {
         self.count_off(&pending);
     }
@@ -259,7 +263,7 @@ impl Books {
         }
     }
 
-    /// Ends a request with the reply that has waited.
+    /// Ends a request by sending its held reply.
     pub(super) fn send_reply(&mut self, handled: Handled, out: &mut dyn Effects) {
         self.bytes -= handled.reply.len();
         self.count_off(&handled.pending);
@@ -273,7 +277,7 @@ impl Books {
         handled.pending
     }
 
-    /// Counts a question. None if there is no room for it.
+    /// Counts a locate query. None if it exceeds the quota.
     pub(super) fn open_question(&mut self, key: &Key) -> Option<Question> {
         self.has_room(REQUEST_BYTES).then(|| {
             self.bytes += REQUEST_BYTES;
@@ -285,7 +289,7 @@ impl Books {
         self.bytes -= REQUEST_BYTES;
     }
 
-    /// Has the answer to a request go to `origin`, and no longer to its former origin.
+    /// Redirects the answer to a request to `origin`, instead of its former origin.
     pub(super) fn readdress(&mut self, pending: &mut Pending, origin: Origin) {
         self.forget_origin(pending);
         self.note_origin(&origin);
@@ -295,7 +299,7 @@ impl Books {
     /// Gives a request the id and the span that it needs to be forwarded.
     pub(super) fn issue_id(&mut self, pending: &mut Pending, planted: Planted) {
         let request = &mut pending.request;
-        // A retry without an id was handled here. A new id would say that it never was.
+        // A retry without an id was already handled here. A new id would make it look unhandled.
         if !request.again {
             request.id.get_or_insert_with(|| self.issuer.issue());
         }
@@ -304,7 +308,8 @@ impl Books {
         }
     }
 
-    /// [Condemns](Request::condemn) a request. The request names the dead nodes if there is room for their names.
+    /// [Quarantines](Request::condemn) a request. The request carries the names of the dead nodes
+    /// if they fit into the quota.
     pub(super) fn condemn(&mut self, pending: &mut Pending, dead: &[NodeName]) {
         let before = pending.request.weight();
         pending.request.condemn(dead);
@@ -314,12 +319,12 @@ impl Books {
         self.bytes = self.bytes + pending.request.weight() - before;
     }
 
-    /// Whether a peer forwarded this request, and it is not answered.
+    /// Whether a peer has forwarded this request before, and it is still pending.
     pub(super) fn is_known(&self, origin: &Origin) -> bool {
         matches!(origin, Origin::Peer(from, token) if self.peer_requests.contains(*token, from))
     }
 
-    /// Notes that a request was answered before its turn, so that no copy of it is carried out.
+    /// Records that a request was answered before its turn, so that no duplicate of it is executed.
     pub(super) fn refuse(&mut self, origin: &Origin, reply: &Blob) {
         if let Origin::Peer(from, token) = origin {
             if self.refused.len() >= REFUSED_MAX {
@@ -339,12 +344,13 @@ impl Books {
         }
     }
 
-    /// Forgets these requests: the copies of another epoch are void.
+    /// Forgets the refused requests: duplicates from another epoch are rejected anyway.
     pub(super) fn forget_refused(&mut self) {
         self.refused.clear();
     }
 
-    /// Compares the books with all that waits. Returns what was compared, and whether it is right.
+    /// Compares the counters with the actual pending work. Returns the name and the result of each
+    /// check.
     pub(super) fn audit(
         &self,
         all: &[&Pending],
@@ -384,7 +390,7 @@ impl Books {
         }
     }
 
-    /// Notes that the origin of a request no longer waits for it.
+    /// Records that the origin of a request no longer waits for it.
     fn forget_origin(&mut self, pending: &Pending) {
         match (&pending.origin, pending.request.id) {
             (Origin::Local(_), Some(id)) => self.issuer.close(id),

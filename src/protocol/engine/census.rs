@@ -1,27 +1,32 @@
-//! Lists and counts the keys of servers, those at rest too, a range of hashes at a time.
+//! The key scan: lists and counts the keys of actors, including passivated ones, paginated by
+//! ranges of hashes.
 //!
 //! ```text
-//!   the node that lists                       every member, for the keys whose home it is
+//!   the scanning node                         every member, for the keys whose home it is
 //!     │── ListKeys{from, to, selection} ──────▶│  only with a lease and a complete barrier
 //!     │◀─ Keys{from ≤ hash < to} ──────────────┤
 //!     │ all have answered in one epoch, for one range: its keys are listed
 //! ```
 //!
-//! A home whose barrier is complete knows all servers of its keys. All answers for a range come from one view, in which each key
-//! has one home. So a server that exists all the time is listed exactly once, however many views there are between two ranges.
+//! A home whose barrier is complete knows all actors among its keys. All answers for a range come
+//! from one view, in which each key has one home. So an actor that exists throughout the scan is
+//! listed exactly once, however often the view changes between two ranges.
 //!
-//! The homes select and count, so only wanted names travel. A member with many keys may answer for a shorter range. The others are then asked
-//! again for that range, since a count cannot be cut.
+//! The homes filter and count, so only the selected names are sent. A member with many keys may
+//! answer for a shorter range. The other members are then asked again for that range, since a count
+//! cannot be truncated.
 //!
-//! A list may have the backups of its servers. Each has all that was acknowledged before the list began. Its home is the owner or a keeper,
-//! and so has what was acknowledged in this epoch. The barrier has brought it what was acknowledged in earlier epochs. A later epoch
-//! acknowledges nothing before one of our members has installed it, and all of them were still in our epoch when they answered.
+//! A scan may include the backups of its actors. Each backup contains all writes that were
+//! acknowledged before the scan began. The home is the owner or a keeper, so it has the writes of
+//! this epoch. The barrier has brought it the writes of earlier epochs. A later epoch acknowledges
+//! nothing before one of our members has installed it, and all members were still in our epoch when
+//! they answered.
 //!
-//! During an outage, a list leaves out the unavailable keys, and says that it is incomplete.
+//! During an outage, a scan omits the unavailable keys, and reports that it is incomplete.
 //!
-//! Rule: **Census** (directory).
+//! Rule: **Key scan** (directory).
 //!
-//! [`Censuses`] owns the lists under way. [`Lister`] only reads the context and the slots.
+//! [`Censuses`] owns the running scans. [`Lister`] only reads the context and the slots.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,33 +40,35 @@ use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::is_blank;
 use crate::protocol::types::{Kind, NodeId};
 
-/// About how many keys of its own a node has in the range that it asks for. A member answers for twice as many at most.
+/// The page size: about how many of its own keys the scanning node has in the range that it
+/// requests. A member answers for at most twice as many.
 const PAGE: u64 = 4_096;
 
-/// The most lists that a part makes at a time. Further ones are refused.
+/// The most concurrent scans of a shard. Further scans are refused.
 pub(crate) const CENSUSES_MAX: usize = 16;
 
-/// After so many ticks, a member is asked again for backups. The wait then doubles: each question brings a large answer.
+/// The ticks before a request for backups is first retransmitted. The wait then doubles
+/// (exponential backoff), since each request causes a large answer.
 const BACKUPS_AGAIN: u64 = 5;
 
-/// After so many ticks, a list without all answers is given up.
+/// The timeout of a scan, in ticks.
 const PATIENCE: u64 = 100;
 
-/// The lists of keys under way.
+/// The running key scans.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Censuses {
     by_token: BTreeMap<u64, Census>,
 }
 
-/// A list of keys under way.
+/// A running key scan.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Census {
     kind: Kind,
     hashes: Range<u64>,
     selection: Selection,
-    /// The tick when it began.
+    /// The tick at which the scan began.
     since: u64,
-    /// The tick from which those who have not answered are asked again.
+    /// The tick from which the request is retransmitted to the members that have not answered.
     again: u64,
     /// The members that have answered in this epoch, for these hashes.
     heard: BTreeMap<NodeId, Page>,
@@ -80,7 +87,7 @@ impl Censuses {
         }
     }
 
-    /// Rejects all lists, since this node does not serve.
+    /// Rejects all scans, since this node does not serve.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
         for token in std::mem::take(&mut self.by_token).into_keys() {
             out.answer(token, Answer::NotServing);
@@ -88,7 +95,7 @@ impl Censuses {
     }
 }
 
-/// The lists, with all that they may read.
+/// The key scan rule, with everything that it may read.
 pub(super) struct Lister<'a> {
     pub(super) cx: &'a Context,
     pub(super) censuses: &'a mut Censuses,
@@ -96,7 +103,7 @@ pub(super) struct Lister<'a> {
 }
 
 impl Lister<'_> {
-    /// Begins to list the keys of a server type whose hashes are `from` or greater.
+    /// Starts a scan of the keys of an actor type whose hashes are `from` or greater.
     pub(super) fn list(
         &mut self,
         leased: bool,
@@ -121,7 +128,8 @@ impl Lister<'_> {
         self.ask(leased, token, out);
     }
 
-    /// Asks again for all lists, and gives up old ones. Their clients hear that from the driver.
+    /// Retransmits the requests of all scans, and drops the scans that have timed out. The driver
+    /// reports the timeout to their clients.
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
         let all = &mut self.censuses.by_token;
         all.retain(|_, census| self.cx.tick - census.since < PATIENCE);
@@ -133,7 +141,8 @@ impl Lister<'_> {
         }
     }
 
-    /// The selected keys at the beginning of a range whose home this node is. None while it may not know all of them.
+    /// The selected keys whose home this node is, from the start of a range. None while this node
+    /// may not know all of them.
     pub(super) fn page(
         &self,
         leased: bool,
@@ -146,7 +155,7 @@ impl Lister<'_> {
         if !leased || !knows_all || !self.cx.layout.has_enough_members() {
             return None;
         }
-        // The sweep has ended before the barrier.
+        // A complete barrier implies that the sweep has ended.
         let table = self.slots.unswept();
         let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE));
         let server_at = |place| {
@@ -171,7 +180,7 @@ impl Lister<'_> {
         Some(Page::of_backups(hashes.end, backups.collect()))
     }
 
-    /// Takes the answer of a member.
+    /// Handles the answer of a member.
     pub(super) fn listed(
         &mut self,
         leased: bool,
@@ -185,7 +194,8 @@ impl Lister<'_> {
         }
     }
 
-    /// Notes an answer, and ends the list if it was the last one. Returns whether it has shortened the range.
+    /// Records an answer, and ends the scan if it was the last one. Returns whether the answer has
+    /// shortened the range.
     fn note(&mut self, from: NodeId, token: u64, mut page: Page, out: &mut dyn Effects) -> bool {
         let Some(census) = self.censuses.by_token.get_mut(&token) else {
             return false;
@@ -203,7 +213,7 @@ impl Lister<'_> {
                 .retain(|key| key.hash() < to && selection.has(key.name()));
             page = selection.page(to, page.keys);
         }
-        // It may answer the question for a longer range.
+        // The page may answer an earlier request, for a longer range.
         if page.to > hashes.end || page.to <= hashes.start {
             return false;
         }
@@ -229,13 +239,15 @@ impl Lister<'_> {
         is_shorter
     }
 
-    /// The end of a range in which this node has about so many keys. The hashes are spread evenly, and none is `u64::MAX`.
+    /// The end of a range in which this node has about `keys` keys. The hashes are spread evenly,
+    /// and none is `u64::MAX`.
     fn end(&self, from: u64, keys: u64) -> u64 {
         let span = u64::MAX / (self.slots.unswept().len() as u64 + 1);
         from.saturating_add(span.saturating_mul(keys))
     }
 
-    /// Asks the members that have not answered. This node is the first, since its answer may shorten the range.
+    /// Asks the members that have not answered. This node goes first, since its answer may shorten
+    /// the range.
     fn ask(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
         let me = self.cx.layout.me();
         if let Some(census) = self.censuses.by_token.get(&token)

@@ -1,10 +1,13 @@
-//! A part takes a message only from a member, in the installed epoch, and only if a correct member can have sent it. A forged message
-//! must not block a key, overflow a number, or make this node an owner without a grant of the home. Both nodes have the view, which
-//! says who may send what. The checks that need a slot are in `keeper` and `owner`, which read the slot anyway.
+//! Validates the messages of peers. A shard accepts a message only from a member, only in the
+//! installed epoch (fencing), and only if a correct member can have sent it. A forged message must
+//! not block a key, overflow a number, or make this node an owner without a grant from the home.
+//! Both nodes have the same view, which determines who may send what. The checks that need a slot
+//! are in `keeper` and `owner`, which read the slot anyway.
 //!
-//! Rule: **Message checks** (frames).
+//! Rule: **Shard validation** (frames).
 //!
-//! The rule owns no state, and only reads the context. Each error says what arrived and what was expected.
+//! The rule owns no state, and only reads the context. Each error states what arrived and what was
+//! expected.
 
 use super::context::Context;
 use super::layout::Layout;
@@ -12,14 +15,14 @@ use super::messages::{Msg, Report};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
-/// The limit for versions. No server is written to that often, so a higher version is forged.
+/// The limit for versions. No actor is written that often, so a higher version is forged.
 const VERSION_MAX: u64 = 1 << 60;
 
-/// Why a part does not take a message now.
+/// Why a shard does not accept a message now.
 pub(super) enum Objection {
     /// The sender has a later view.
     Early,
-    /// The sender has an earlier view, or is no member.
+    /// The sender has an earlier view, or is not a member.
     Late,
     /// No correct member sends the message.
     Forged(String),
@@ -56,7 +59,7 @@ pub(super) fn hold(layout: &Layout, key: &Key, gen_: Epoch, ver: u64) -> Result<
     is_top(layout, "a Hold", key, "at", layout.me())
 }
 
-/// Whether a message of an earlier epoch counts. None does, unless a defect is planted.
+/// Whether to accept a message from an earlier epoch. Always false, unless a defect is planted.
 fn takes_late(cx: &Context, msg: &Msg) -> bool {
     let (put, grant) = (Defect::NoEpochCheckOnPut, Defect::LateGrant);
     matches!(msg, Msg::Put { .. } | Msg::PutAck { .. }) && cx.planted.has(put)
@@ -160,7 +163,7 @@ fn is_home(
     ))
 }
 
-/// Checks that a record of `key` without an owner lives on `node`. `side` is as for [`is_home`].
+/// Checks that an ownerless record of `key` belongs on `node`. `side` is as for [`is_home`].
 fn is_top(layout: &Layout, what: &str, key: &Key, side: &str, node: &NodeId) -> Result<(), String> {
     if layout.placement().is_top(key, layout.backups(), node) {
         return Ok(());

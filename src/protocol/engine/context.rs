@@ -1,5 +1,5 @@
-//! What every rule may read. Rules get only a shared reference to it, so that the view, the barrier and the time stand still while a
-//! rule runs.
+//! The state that every rule may read. Rules get only a shared reference, so the view, the barrier
+//! and the time cannot change while a rule runs.
 
 use super::barrier::Barrier;
 use super::layout::Layout;
@@ -7,7 +7,7 @@ use super::proof::Proof;
 use super::room::{Lost, Room};
 use crate::protocol::defect::Planted;
 
-/// The circumstances of a step.
+/// The read-only context of a step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Context {
     pub(super) layout: Layout,

@@ -1,9 +1,12 @@
-//! The directory: the home of a key knows its owner, because it is the owner or its first keeper. To say 'nobody owns it' or to
-//! grant the key, the home needs authority: from a complete barrier, or from an inquiry about this key.
+//! The directory, which maps keys to owners and grants ownership. The home of a key knows its
+//! owner, because the home is the owner or its first keeper. To report that a key has no owner, or
+//! to grant it, the home needs authority: from a complete barrier, or from a key recovery for this
+//! key.
 //!
 //! Rule: **Grant** (directory).
 //!
-//! The records of the home are the directory. [`Directory`] reads the context, stores the record of a grant, and begins inquiries.
+//! The records of the home are the directory. [`Directory`] reads the context, stores the record of
+//! a grant, and starts key recoveries.
 
 use super::context::Context;
 use super::effect::Effects;
@@ -16,7 +19,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Key, NodeId};
 
-/// The home, with all that it may touch.
+/// The directory rule, with everything that it may touch.
 pub(super) struct Directory<'a> {
     pub(super) cx: &'a Context,
     pub(super) slots: &'a mut Slots,
@@ -24,13 +27,13 @@ pub(super) struct Directory<'a> {
     pub(super) moves: &'a mut Moves,
 }
 
-/// What the home tells itself when it wants to own a key.
+/// The decision of a home on its own claim.
 pub(super) enum Verdict {
     /// The home has no authority yet, and asks all members.
     Wait,
     /// This member owns the key, or is to claim it.
     OwnerIs(NodeId),
-    /// There is no such server, and no room for one more.
+    /// The actor does not exist, and there is no room to create it.
     Full,
     /// A missing member may have the latest version.
     Unavailable,
@@ -39,7 +42,7 @@ pub(super) enum Verdict {
 }
 
 impl Directory<'_> {
-    /// Answers a member that wants to own `key`. A home without authority first asks all other members what they have.
+    /// Answers a member that claims `key`. A home without authority first starts a key recovery.
     pub(super) fn claim(
         &mut self,
         from: &NodeId,
@@ -70,8 +73,9 @@ impl Directory<'_> {
             && rec.confirmed
             && rec.owner.as_deref() == Some(from)
         {
-            // `from` owns the key already, or has put the server to rest. In the second case its Hold is on the way, and it
-            // claims again. Only a record of an earlier epoch may be wrong: then we ask `from`, see `inquiry::disbelieve`.
+            // `from` already owns the key, or has passivated the actor. In the second case its Hold
+            // is in flight, and it will claim again. Only a record of an earlier epoch may be
+            // wrong: then we ask `from`, see `inquiry::disbelieve`.
             if rec.gen_ < layout.epoch() {
                 out.send(from, Msg::Inquire { key: key.to_key() });
             }
@@ -83,7 +87,8 @@ impl Directory<'_> {
         if self.slots.is_full_for(cx, key) {
             return out.send(from, Msg::Full { key: key.to_key() });
         }
-        // A member whose grant was lost gets it again, since the home names it to all others.
+        // A member whose grant was lost gets the grant again, since the home names that member as
+        // the owner to all others.
         let next = match live_owner(cx, slot) {
             Some(_) => Some(from.clone()),
             None => owner_for(cx, &key, from).map(|host| self.next_owner(&key, host)),
@@ -92,13 +97,13 @@ impl Directory<'_> {
             Some(host) if host == *from => self.grant(from, key, rests, out),
             // That node claims the key when the requests of `from` reach it.
             Some(host) => out.send(from, owner_is(&host)),
-            // `from` has the same view, and knows that no member hosts the server type.
+            // `from` has the same view, so it knows that no member hosts the actor type.
             None => {}
         }
     }
 
-    /// Decides on the claim of the home itself, for the requests that wait here, those of peers too.
-    /// `host` is the node that may own the key: see [`owner_for`].
+    /// Decides the home's own claim, which it makes for the requests that wait here, including
+    /// those of peers. `host` is the node that may own the key: see [`owner_for`].
     pub(super) fn claim_here(
         &mut self,
         key: Swept<'_>,
@@ -124,7 +129,7 @@ impl Directory<'_> {
         }
     }
 
-    /// Answers the claims that waited for an inquiry.
+    /// Answers the claims that waited for a key recovery.
     pub(super) fn answer(&mut self, key: Swept<'_>, claims: Claims, out: &mut dyn Effects) {
         for (from, rests) in claims {
             self.claim(&from, key, rests, out);
@@ -139,15 +144,16 @@ impl Directory<'_> {
         }
     }
 
-    /// The owner of `key`, if it is another node, and this one is the home with authority.
+    /// The owner of `key`, if the owner is another node and this node is the home with authority.
     pub(super) fn other_owner(&self, key: Swept<'_>) -> Option<NodeId> {
         let slot = self.slots.get(key);
         let owner = live_owner(self.cx, slot).filter(|owner| *owner != self.cx.layout.me())?;
         has_authority(self.cx, self.inquiries, &key, slot).then(|| owner.clone())
     }
 
-    /// The member that is to own a key without an owner, if `host` wants it. The target of a move goes first. One that is short of memory
-    /// gives way to the first host, which mostly has the record already. If that member claims the key, it gets the same answer.
+    /// The member that should own an ownerless key that `host` claims. The target of a move takes
+    /// precedence. A member that is short of memory yields to the first host, which usually has the
+    /// record already. If the chosen member claims the key, the result is the same.
     fn next_owner(&self, key: &Key, host: &NodeId) -> NodeId {
         let wanted = self.moves.reserved_for(key).unwrap_or(host);
         let first = || self.cx.layout.placement().first_host(key);
@@ -155,7 +161,7 @@ impl Directory<'_> {
         instead.unwrap_or(wanted).clone()
     }
 
-    /// Records `to` as the owner that has not confirmed yet, and tells it so.
+    /// Records `to` as the unconfirmed owner, and sends it the grant.
     fn grant(&mut self, to: &NodeId, key: Swept<'_>, rests: u64, out: &mut dyn Effects) {
         self.moves.granted(&key);
         let (ver, data) = self.state_to_grant(key);
@@ -181,8 +187,9 @@ impl Directory<'_> {
     }
 }
 
-/// Whether we may answer claims for `key`. We must be its home, and either have been so since the last barrier we completed, or
-/// have a report from every member in this epoch. The first way makes failover immediate for keys whose home did not change.
+/// Whether this node may answer claims for `key`. It must be the home, and either have been the
+/// home since its last complete barrier, or have a report from every member in this epoch. The
+/// first condition makes failover immediate for keys whose home did not change.
 pub(super) fn has_authority(
     cx: &Context,
     inquiries: &Inquiries,
@@ -195,7 +202,8 @@ pub(super) fn has_authority(
         && (cx.layout.was_home_before(key) || inquiries.has_heard_all(cx, key, slot) || presumes)
 }
 
-/// The node that may own `key` when `wants` asks for it: `wants` itself, if it hosts the server type. None if no member does.
+/// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type,
+/// otherwise the first host. None if no member hosts the type.
 pub(super) fn owner_for<'a>(cx: &'a Context, key: &Key, wants: &'a NodeId) -> Option<&'a NodeId> {
     let placement = cx.layout.placement();
     if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
@@ -204,7 +212,8 @@ pub(super) fn owner_for<'a>(cx: &'a Context, key: &Key, wants: &'a NodeId) -> Op
     placement.first_host(key)
 }
 
-/// The active owner that a record names. An owner that has not confirmed counts as well: it may have received our grant.
+/// The active owner that a record names. An unconfirmed owner counts too: it may have received our
+/// grant.
 fn live_owner<'a>(cx: &Context, slot: Option<&'a Slot>) -> Option<&'a NodeId> {
     let rec = slot?.as_rec()?;
     if cx.planted.has(Defect::RegrantUnconfirmed) && !rec.confirmed {

@@ -1,31 +1,33 @@
-//! The effects of a part, and the trait that takes them.
+//! The effects of the engine, and the trait that receives them.
 
 use super::super::blob::Blob;
 use super::super::types::{Epoch, Key, NodeId};
 use super::messages::{Answer, Located, Msg, Request};
 use super::selection::Page;
 
-/// How far the barrier of an epoch is.
+/// The progress of the barrier of an epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Progress {
-    /// This node's copies are in place, and it told the others.
+    /// This node's copies are in place, and it has sent `Done`.
     Sent,
-    /// Every member's copies are in place: authority is whole, and surplus records are gone.
+    /// Every member's copies are in place: this node has authority over all keys whose home it is,
+    /// and has dropped its surplus records.
     Complete,
 }
 
-/// An action that a part wants its driver to carry out.
+/// An action that the driver of a shard must execute.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
-    /// Send this in the current epoch.
+    /// Send this message in the current epoch.
     Send {
         /// The receiver.
         to: NodeId,
         /// The message.
         msg: Msg,
     },
-    /// Send `to` the copy of the key that it lacks (see [`Engine::copy_of`](super::Engine::copy_of)), when the connection has
-    /// room. The copy then has all updates up to this moment.
+    /// Send `to` the copy of the key that it lacks (see
+    /// [`Engine::copy_of`](super::Engine::copy_of)) when the connection has room. The copy then
+    /// coalesces all updates up to that moment.
     Copy {
         /// The node that is to keep the copy.
         to: NodeId,
@@ -34,29 +36,29 @@ pub enum Effect {
         /// Whether a client waits for the copy. Other copies may go later.
         awaited: bool,
     },
-    /// Start a server with that state (empty: a new one).
+    /// Start an actor with this state. An empty state means a new actor.
     Start {
         /// The key.
         key: Key,
-        /// The generation, which names this server towards the part.
+        /// The generation, which identifies this actor to the shard.
         gen_: Epoch,
         /// The state.
         data: Blob,
     },
-    /// Pass this request to the server, after all earlier ones.
+    /// Pass this request to the actor, after all earlier ones.
     Run {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
         /// The request.
         request: Request,
     },
-    /// End the server: it lives elsewhere now, or is at rest.
+    /// Stop the actor: it now runs elsewhere, or is passivated.
     Stop {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
     },
     /// The answer to a client of this node.
@@ -66,29 +68,30 @@ pub enum Effect {
         /// The answer.
         answer: Answer,
     },
-    /// The answer to a client that asked where a server is.
+    /// The answer to a client's locate query.
     Found {
-        /// The question's token.
+        /// The query's token.
         token: u64,
         /// The answer.
         found: Option<Located>,
     },
-    /// The next keys for a client that lists them.
+    /// The next page of a client's key scan.
     Listed {
-        /// The list's token.
+        /// The scan's token.
         token: u64,
         /// The keys.
         page: Page,
     },
-    /// The node of this server says that the server has changed.
+    /// The node of this actor reports that the actor has changed.
     Changed(Key),
-    /// The peer is in an older epoch: send it my view.
+    /// The peer is in an older epoch: send it our view.
     ShowView(NodeId),
     /// The peer is in a later epoch: ask it for its view.
     WantView(NodeId),
-    /// The barrier went on (see [`Progress`]).
+    /// The barrier has advanced (see [`Progress`]).
     Progress(Epoch, Progress),
-    /// An invariant of the protocol does not hold: a defect of ours. The text says what happened and what was expected.
+    /// An invariant of the protocol is violated: a bug in this code. The text states what happened
+    /// and what was expected.
     Broken(String),
     /// We dropped a message that no correct member sends: its sender is broken or malicious.
     Refused {
@@ -99,13 +102,13 @@ pub enum Effect {
     },
 }
 
-/// Takes the effects of a part. Copies and answers are frequent, so they have methods of their own, which need not build an
-/// [`Effect`].
+/// Receives the effects of the engine. Copies and answers are frequent, so they have their own
+/// methods, which need not build an [`Effect`].
 pub trait Effects {
-    /// Takes any effect.
+    /// Receives any effect.
     fn push(&mut self, effect: Effect);
 
-    /// Takes an [`Effect::Copy`].
+    /// Receives an [`Effect::Copy`].
     fn copy(&mut self, to: &NodeId, key: &Key, awaited: bool) {
         self.push(Effect::Copy {
             to: to.clone(),
@@ -114,20 +117,20 @@ pub trait Effects {
         });
     }
 
-    /// Takes an [`Effect::Answer`].
+    /// Receives an [`Effect::Answer`].
     fn answer(&mut self, token: u64, answer: Answer) {
         self.push(Effect::Answer { token, answer });
     }
 }
 
 impl dyn Effects + '_ {
-    /// Takes an [`Effect::Send`].
+    /// Emits an [`Effect::Send`].
     pub(super) fn send(&mut self, to: &NodeId, msg: Msg) {
         let to = to.clone();
         self.push(Effect::Send { to, msg });
     }
 
-    /// Takes an [`Effect::Refused`].
+    /// Emits an [`Effect::Refused`].
     #[cold]
     pub(super) fn refuse(&mut self, from: &NodeId, reason: String) {
         let from = from.clone();

@@ -1,15 +1,18 @@
-//! A node forwards the requests of its own clients to the owner, each with an id, and sends them again until they are answered. It
-//! passes on no request of a peer, but names the owner to that peer. So requests do not go in circles, and the node of the client
-//! always knows who has its request.
+//! Forwarding and retransmission of requests. A node forwards the requests of its own clients to
+//! the owner, each with an id, and retransmits them until they are answered. It never forwards the
+//! request of a peer, but redirects that peer to the owner. So there are no forwarding loops, and
+//! the client's node always knows which node has its request.
 //!
-//! The requests of one key are in flight to one node at a time. When that node names another owner, the request is *held*, and so is
-//! each new one. When none is in flight any more, all leave in their order. Otherwise new requests would overtake those that are still on
-//! their way back, and the dedup window of the actor would take these for late copies (`ring.rs`).
+//! The requests of one key are in flight to one node at a time. When that node names another owner,
+//! the redirected request is *held*, and so is each new one. When no request is in flight any more,
+//! the held ones are sent in order. Otherwise new requests would overtake those whose redirects are
+//! still in flight, and the actor's dedup window would mistake the older requests for late
+//! duplicates (`ring.rs`).
 //!
 //! Rule: **Forwarding** (retries).
 //!
-//! [`Forwards`] owns the forwarded requests, their tokens and routes, and the peers without a connection. It reads the context, and gets ids
-//! from the books.
+//! [`Forwards`] owns the forwarded requests, their tokens and routes, and the set of disconnected
+//! peers. It reads the context, and gets ids from [`Books`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,12 +30,12 @@ use crate::protocol::view::View;
 pub(super) struct Forwards {
     /// The requests, by the token under which we forwarded them.
     by_token: Index<Forwarded>,
-    /// For the driver's token of each request: the token under which we forwarded it.
+    /// Maps the driver's token of each request to the token under which we forwarded it.
     forwarded_as: Index<u64>,
-    /// By the hash of the key. Two keys with one hash share a route, which costs a detour.
+    /// By the hash of the key. Two keys with the same hash share a route, which costs an extra hop.
     routes: Index<Route>,
     last_token: u64,
-    /// The peers whose connection has ended, until any peer is connected.
+    /// The peers whose connection has ended. Cleared when any peer connects.
     unlinked: BTreeSet<NodeId>,
 }
 
@@ -45,31 +48,35 @@ struct Route {
     held: Option<BTreeSet<u64>>,
 }
 
-/// The requests that are no longer forwarded, since this node was named as their owner. Each comes with its token.
+/// The requests that are no longer forwarded, since this node was named as the owner. Each comes
+/// with its token.
 pub(super) type Returned = Vec<(u64, Outbound)>;
 
-/// A request that another node handles. Other rules see it only when it is taken out of [`Forwards`].
+/// A request that another node handles. Other rules see it only after its removal from
+/// [`Forwards`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Forwarded {
     pub(super) to: NodeId,
     pub(super) outbound: Outbound,
-    /// Whether `to` may have received it. Not if the connection was down whenever we sent it.
+    /// Whether `to` may have received the request. False if the connection was down at every
+    /// attempt.
     pub(super) has_left: bool,
-    /// None while it is held.
+    /// The tick of the last attempt. None while the request is held.
     sent_at: Option<u64>,
 }
 
-/// A request that is for another node.
+/// A request to be forwarded to another node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Outbound {
     pub(super) key: Key,
     pub(super) pending: Pending,
-    /// The nodes that died with it: see `suspects`.
+    /// The nodes that died while they had this request: see `suspects`.
     pub(super) dead: Vec<NodeName>,
 }
 
 impl Forwards {
-    /// Forwards a request of a client of this node. For the request of a peer, names the owner to that peer.
+    /// Forwards the request of a local client. For the request of a peer, redirects that peer to
+    /// the owner.
     pub(super) fn pass_on(
         &mut self,
         cx: &Context,
@@ -86,7 +93,8 @@ impl Forwards {
         self.send(cx, books, owner, Outbound { key, pending, dead }, out);
     }
 
-    /// Forwards a request of a client of this node. It follows the route of its key, unless it is a suspect. Returns its token.
+    /// Forwards the request of a local client, and returns its token. The request follows the route
+    /// of its key, unless it is on probation.
     pub(super) fn send(
         &mut self,
         cx: &Context,
@@ -124,7 +132,7 @@ impl Forwards {
         token
     }
 
-    /// Takes out the request that `from` has answered.
+    /// Removes the request that `from` has answered.
     pub(super) fn take_answered(
         &mut self,
         cx: &Context,
@@ -136,7 +144,7 @@ impl Forwards {
         Some((pending, self.end_flight(cx, key.hash(), out)))
     }
 
-    /// Holds a request for `owner`, whom `from` has named in place of an answer.
+    /// Holds a request for `owner`, to which `from` has redirected it.
     pub(super) fn redirect(
         &mut self,
         cx: &Context,
@@ -159,7 +167,7 @@ impl Forwards {
         self.end_flight(cx, hash, out)
     }
 
-    /// Takes out the request of a client that gave up.
+    /// Removes a request that its client has cancelled.
     pub(super) fn withdraw(
         &mut self,
         cx: &Context,
@@ -178,7 +186,7 @@ impl Forwards {
         Some((pending, Vec::new()))
     }
 
-    /// Sends the requests again that have had no answer for `age` ticks.
+    /// Retransmits the requests that have had no answer for `age` ticks.
     pub(super) fn resend(&mut self, tick: u64, age: u64, out: &mut dyn Effects) {
         self.by_token.for_each_mut(|token, forwarded| {
             if forwarded.sent_at.is_some_and(|at| tick >= at + age) {
@@ -188,7 +196,8 @@ impl Forwards {
         });
     }
 
-    /// Takes out all requests, since `view` was installed, and messages of the view before are void.
+    /// Removes all requests, since `view` was installed and the messages of the previous view are
+    /// void.
     pub(super) fn recall(&mut self, view: &View) -> impl Iterator<Item = Forwarded> + use<> {
         self.unlinked.retain(|peer| view.contains(peer));
         self.forwarded_as.clear();
@@ -196,17 +205,17 @@ impl Forwards {
         std::mem::take(&mut self.by_token).into_values()
     }
 
-    /// Notes that the connection to a peer has ended.
+    /// Records that the connection to a peer has ended.
     pub(super) fn unlinked(&mut self, peer: &NodeId) {
         self.unlinked.insert(peer.clone());
     }
 
-    /// Notes that a peer was connected. It may be any of them.
+    /// Records that a peer has connected. It may be any of the disconnected peers.
     pub(super) fn linked(&mut self) {
         self.unlinked.clear();
     }
 
-    /// Whether the request under this token is with a node whose connection has ended.
+    /// Whether the request with this token is in flight to a disconnected node.
     pub(super) fn is_cut_off(&self, token: u64) -> bool {
         let forwarded = self.by_token.get(token);
         forwarded.is_some_and(|f| f.sent_at.is_some() && self.unlinked.contains(&f.to))
@@ -221,7 +230,7 @@ impl Forwards {
         self.by_token.iter().map(|(_, f)| &f.outbound.pending)
     }
 
-    /// Whether the driver's tokens lead to the right requests, and the routes count them rightly.
+    /// Whether the driver's tokens map to the right requests, and the routes count them correctly.
     pub(super) fn is_consistent(&self) -> bool {
         let all = || self.by_token.iter();
         let tokens = all().filter_map(|(token, f)| Some((f.outbound.pending.token()?, token)));
@@ -236,7 +245,7 @@ impl Forwards {
         self.forwarded_as == tokens.collect() && self.routes.iter().all(is_counted)
     }
 
-    /// Whether the requests of each key are in flight to one node, suspects aside.
+    /// Whether the requests of each key are in flight to one node, except for those on probation.
     pub(super) fn is_ordered(&self) -> bool {
         let mut nodes = BTreeMap::new();
         let all = self.by_token.iter().map(|(_, it)| it);
@@ -244,7 +253,7 @@ impl Forwards {
             .all(|it| *nodes.entry(&it.outbound.key).or_insert(&it.to) == &it.to)
     }
 
-    /// Wipes what no later step depends on.
+    /// Clears the state that no later step depends on, for the model checker.
     pub(super) fn forget_history(&mut self) {
         if self.by_token.is_empty() {
             // Replies to earlier tokens belong to earlier epochs, or have arrived.
@@ -252,7 +261,7 @@ impl Forwards {
         }
     }
 
-    /// Takes out the request under this token, if `is_meant` holds for it. Its route stays as it is.
+    /// Removes the request with this token, if `is_meant` holds for it. Does not update its route.
     fn take_if(
         &mut self,
         token: u64,
@@ -265,7 +274,8 @@ impl Forwards {
         Some(outbound)
     }
 
-    /// Notes that a request of the key with this hash is no longer in flight. After the last one, the held requests leave.
+    /// Records that a request for the key with this hash is no longer in flight. After the last
+    /// one, sends the held requests.
     fn end_flight(&mut self, cx: &Context, hash: u64, out: &mut dyn Effects) -> Returned {
         let is_last = |route: &mut Route| {
             route.in_flight -= 1;

@@ -1,5 +1,6 @@
-//! A home without authority does not wait for the barrier, which waits for all keys. When a key is claimed, the home asks all
-//! members what they have of this one key. So a lost server is back after two round trips, however many servers there are.
+//! Key recovery: on-demand failover of a single key. A home without authority does not wait for the
+//! barrier, which covers all keys. When a key is claimed, the home asks all members what they have
+//! of this one key. So a lost actor is back after two round trips, however many actors there are.
 //!
 //! ```text
 //!   claimant          home (no authority)                 every other member
@@ -8,25 +9,30 @@
 //!      │◀─ Grant, OwnerIs ──│
 //! ```
 //!
-//! An inquiry is a barrier for one key. Databases use the same idea when they restore lost data on demand, before all of it is
-//! back (Graefe et al., *Instant recovery with write-ahead logging*). Why it is safe:
+//! A key recovery is a barrier for one key. Databases use the same idea when they restore lost data
+//! on demand, before the full restore ends (Graefe et al., *Instant recovery with write-ahead
+//! logging*). Why it is safe:
 //!
-//! - *The reports include the newest state.* A member reports in the epoch of the question, and takes no more messages of
-//!   earlier epochs. A state that was acknowledged before is at its owner or at all of its keepers, and each of them that is
-//!   still a member reports it. If a copy has a live, confirmed owner, its keeper leaves the report to this owner, as it leaves
-//!   the copies to it at an install.
-//! - *Nobody becomes the owner meanwhile.* In this epoch only this home grants the key, and only after all members have
-//!   reported. An owner stays the owner until the next view, or until its server goes to rest. The servers of other members go to rest
-//!   only after the barrier, which gives this home authority anyway. So a report stays true, and it does not matter which of two questions it
-//!   answers.
+//! - *The reports include the newest state.* A member reports in the epoch of the request, and
+//!   accepts no more messages of earlier epochs. A state that was acknowledged before is at its
+//!   owner or at all of its keepers, and each of these nodes that is still a member reports it. If
+//!   a copy has a live, confirmed owner, its keeper leaves the report to that owner, just as it
+//!   leaves replication to that owner after a view change.
+//! - *Nobody becomes the owner meanwhile.* In this epoch only this home grants the key, and only
+//!   after all members have reported. An owner stays the owner until the next view, or until it
+//!   passivates the actor. Other members passivate their actors only after the barrier, which gives
+//!   this home authority anyway. So a report stays true, and it does not matter which of two
+//!   requests it answers.
 //! - *The grant is remembered.* Its record has this epoch as its generation, which no other record of this key can have. So
 //!   from then on the home has authority over this key.
 //!
-//! The barrier goes on at the same time: copies must be in place before the next loss, and surplus ones must be dropped.
+//! The barrier proceeds concurrently: copies must be in place before the next loss, and surplus
+//! copies must be dropped.
 //!
-//! Rule: **Inquiry** (directory).
+//! Rule: **Key recovery** (directory).
 //!
-//! [`Inquiries`] owns who has reported, and whose claims wait. It stores the reported copies through the [`Keeper`].
+//! [`Inquiries`] tracks which members have reported, and whose claims wait. It stores the reported
+//! copies through the [`Keeper`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,13 +46,14 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Key, NodeId};
 
-/// The most keys that a home asks about. It drops further claims, and their senders send them again.
+/// The most concurrent key recoveries. The home drops further claims, and their senders retransmit
+/// them.
 const INQUIRIES_MAX: usize = 4_096;
 
 /// The members that claim a key, each with the `rests` of its claim.
 pub(super) type Claims = BTreeMap<NodeId, u64>;
 
-/// The keys that this node asks all members about, in this epoch.
+/// The running key recoveries of this epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Inquiries {
     by_key: BTreeMap<Key, Inquiry>,
@@ -55,23 +62,27 @@ pub(super) struct Inquiries {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Inquiry {
     claims: Claims,
-    /// The members that ask where the key is, each with the token of its latest question. They repeat the others.
+    /// The members with a locate query for the key, each with the token of its latest query. They
+    /// retransmit the earlier ones.
     askers: BTreeMap<NodeId, u64>,
     /// The members that have reported. The slot has the newest state that they reported.
     heard: BTreeSet<NodeId>,
 }
 
-/// The result of an inquiry.
+/// The result of a key recovery.
 pub(super) enum Finding {
-    /// The member that has just reported owns the key. The claimants were told, and the inquiry has ended.
+    /// The member that has just reported owns the key. The claimants were notified, and the
+    /// recovery has ended.
     Owner,
-    /// This home may answer these claims now. The reports are its authority, so the inquiry stays until [`Inquiries::end`].
+    /// This home may answer these claims now. The reports are its authority, so the recovery stays
+    /// open until [`Inquiries::end`].
     Authority(Claims),
 }
 
 impl Inquiries {
-    /// Asks all members that have not reported yet what they have of `key`. `claim` waits for their reports. A claimant repeats
-    /// its claim until we answer, and we then repeat the questions, so that lost messages do no harm.
+    /// Requests a report on `key` from each member that has not sent one. `claim` waits for the
+    /// reports. A claimant retransmits its claim until we answer, and each time we repeat our
+    /// requests, so lost messages do no harm.
     pub(super) fn ask(
         &mut self,
         layout: &Layout,
@@ -85,7 +96,7 @@ impl Inquiries {
         }
     }
 
-    /// As [`ask`](Self::ask), for a member that asks under this token where `key` is.
+    /// As [`ask`](Self::ask), for a member's locate query with this token.
     pub(super) fn ask_for_question(
         &mut self,
         layout: &Layout,
@@ -99,20 +110,21 @@ impl Inquiries {
         }
     }
 
-    /// Takes out the questions that wait for the reports about `key`.
+    /// Removes and returns the locate queries that wait for the reports on `key`.
     pub(super) fn take_askers(&mut self, key: &Key) -> BTreeMap<NodeId, u64> {
         let inquiry = self.by_key.get_mut(key);
         inquiry.map_or_else(BTreeMap::new, |it| std::mem::take(&mut it.askers))
     }
 
-    /// Repeats all questions: a peer was connected that may have missed them, and the next claim may come late.
+    /// Retransmits all requests: a peer that has just connected may have missed them, and the next
+    /// claim may come late.
     pub(super) fn ask_again(&self, layout: &Layout, out: &mut dyn Effects) {
         for (key, inquiry) in &self.by_key {
             inquiry.ask(layout, key, out);
         }
     }
 
-    /// Takes the report of a member about `key`. Returns the result, if there is one now.
+    /// Handles a member's report on `key`. Returns the result, if the recovery now has one.
     pub(super) fn report(
         &mut self,
         keeper: &mut Keeper<'_>,
@@ -147,7 +159,8 @@ impl Inquiries {
         is_over.then(|| Finding::Authority(std::mem::take(&mut inquiry.claims)))
     }
 
-    /// Whether every member has reported in this epoch what it has of `key`: the inquiry says so, or the grant after it.
+    /// Whether every member has reported on `key` in this epoch. The open recovery shows that, or
+    /// the grant that followed it.
     pub(super) fn has_heard_all(&self, cx: &Context, key: &Key, slot: Option<&Slot>) -> bool {
         let has_all = |inquiry: &Inquiry| inquiry.has_all_reports(cx);
         is_granted(cx, slot) || self.by_key.get(key).is_some_and(has_all)
@@ -157,7 +170,7 @@ impl Inquiries {
         self.by_key.remove(key);
     }
 
-    /// Ends all inquiries. Returns the claims that waited for them.
+    /// Ends all key recoveries. Returns the claims that waited for them.
     pub(super) fn end_all(&mut self) -> impl Iterator<Item = (Key, Claims)> + use<> {
         let all = std::mem::take(&mut self.by_key).into_iter();
         all.map(|(key, inquiry)| (key, inquiry.claims))
@@ -167,7 +180,7 @@ impl Inquiries {
         self.by_key.len() <= INQUIRIES_MAX
     }
 
-    /// The inquiry about `key`. None if there is no room for one more.
+    /// Finds or starts the recovery of `key`. None if the limit is reached.
     fn open(&mut self, key: &Key) -> Option<&mut Inquiry> {
         let has_room = self.by_key.len() < INQUIRIES_MAX || self.by_key.contains_key(key);
         has_room.then(|| self.by_key.entry(key.clone()).or_default())
@@ -187,7 +200,7 @@ impl Inquiry {
     }
 }
 
-/// What a member with this slot reports to the home.
+/// The report that a member with this slot sends to the home.
 pub(super) fn report_of(cx: &Context, slot: Option<&Slot>) -> Report {
     match slot {
         Some(Slot::Own(_)) => Report::Owner,
@@ -205,9 +218,10 @@ fn is_granted(cx: &Context, slot: Option<&Slot>) -> bool {
     matches!(slot, Some(Slot::Rec(rec)) if rec.gen_ == cx.layout.epoch())
 }
 
-/// Forgets that `member` owns `key`, since it has nothing of that key. Our record is from before the server went to rest,
-/// and all later copies are lost. The report may come late: since then `member` can only have become the owner by a grant
-/// of this epoch, and the record of that grant has this epoch as its generation.
+/// Forgets that `member` owns `key`, since it has reported nothing for that key. Our record
+/// predates the passivation of the actor, and all later copies are lost. A late report is harmless:
+/// since then, `member` can only have become the owner by a grant of this epoch, and the record of
+/// such a grant has this epoch as its generation.
 fn disbelieve(keeper: &mut Keeper<'_>, member: &NodeId, key: Swept<'_>, out: &mut dyn Effects) {
     if let Some(Slot::Rec(rec)) = keeper.slots.get(key)
         && rec.gen_ < keeper.cx.layout.epoch()

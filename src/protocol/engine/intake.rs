@@ -1,10 +1,10 @@
-//! Decides whether a part takes a request in. A part queues no second copy of a request that is still here, and refuses a request if
-//! too much waits, in the part or for the key.
+//! Backpressure and deduplication for incoming requests. A shard does not queue a duplicate of a
+//! pending request, and refuses a request if too many are pending, in the shard or for its key.
 //!
-//! Rule: **Intake** (retries).
+//! Rule: **Backpressure** (retries).
 //!
-//! The rule owns no state. [`Intake`] enters a request in the books, and queues it in the slot of its key if the server lives here. It
-//! reads the wanted requests, the moves and the leave.
+//! The rule owns no state. [`Intake`] counts a request in [`Books`], and queues it in the slot of
+//! its key if the actor runs here. It reads the unrouted requests, the moves and the leave state.
 
 use super::books::{Books, Origin, Pending};
 use super::effect::Effects;
@@ -16,18 +16,19 @@ use super::slots::{Slots, Swept};
 use super::wanted::Wanted;
 use crate::protocol::defect::{Defect, Planted};
 
-/// One key may have `pending_max / KEY_SHARE` waiting requests: a server that hangs must not use up the whole part.
+/// The per-key quota: one key may have `pending_max / KEY_SHARE` pending requests. A hung actor
+/// must not exhaust the quota of the whole shard.
 pub(super) const KEY_SHARE: usize = 16;
 
-/// One key may have this many waiting requests in any case.
+/// The lower bound of the per-key quota.
 const KEY_MIN: usize = 64;
 
-/// How many requests may wait for one key, if `pending_max` may wait for all.
+/// The most pending requests for one key, if the shard allows `pending_max` in total.
 pub fn key_max(pending_max: usize) -> usize {
     (pending_max / KEY_SHARE).max(KEY_MIN)
 }
 
-/// All that the intake of a request may touch.
+/// The backpressure rule, with everything that it may touch.
 pub(super) struct Intake<'a> {
     pub(super) books: &'a mut Books,
     pub(super) slots: &'a mut Slots,
@@ -38,7 +39,8 @@ pub(super) struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    /// Takes in a request of a client or of a peer. Returns the request if it was taken in, and no server of this node has it.
+    /// Accepts a request from a client or a peer. Returns the request if it was accepted and still
+    /// needs routing: no local actor has it.
     #[must_use]
     pub(super) fn accept(
         self,
@@ -55,7 +57,8 @@ impl Intake<'_> {
             return None;
         }
         let mut own = self.slots.owned(key);
-        // A retry takes the place of its first try, if that is still here: there is one answer, for the latest try.
+        // A retry replaces its first attempt if that is still pending: there is one answer, and it
+        // goes to the latest attempt.
         if request.again
             && !self.planted.has(Defect::DedupReplyAtOnce)
             && let Some(own) = &mut own

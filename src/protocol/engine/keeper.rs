@@ -1,5 +1,5 @@
-//! The keeper's side: it stores the states that owners put, and passes copies without an owner on to the nodes where they
-//! belong.
+//! The backup's side of replication. A keeper stores the states that owners put, and passes
+//! ownerless copies on to the nodes where they belong.
 //!
 //! Rule: **Keeper** (owner).
 //!
@@ -11,15 +11,15 @@ use super::messages::Copied;
 use super::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
 use crate::protocol::types::{Key, NodeId};
 
-/// The keeper, with all that it may touch.
+/// The keeper rule, with everything that it may touch.
 pub(super) struct Keeper<'a> {
     pub(super) cx: &'a Context,
     pub(super) slots: &'a mut Slots,
 }
 
 impl Keeper<'_> {
-    /// Takes the state that an owner puts. Returns whether we keep it, so that the owner may count on this copy. `same_epoch` is
-    /// false only with a planted defect.
+    /// Handles a Put from an owner. Returns whether we keep the copy, so that the owner may count
+    /// on it. `same_epoch` is false only with a planted defect.
     pub(super) fn put(
         &mut self,
         from: &NodeId,
@@ -40,7 +40,8 @@ impl Keeper<'_> {
             return false;
         }
         match self.slots.stored(key) {
-            // A late Put of an owner that has put the server to rest since. It does not wait for an acknowledgement.
+            // A late Put from an owner that has since passivated the actor. That owner does not
+            // wait for an acknowledgement.
             Some(Stored::Own(own)) if (gen_, ver) < (own.gen_, own.ver) => false,
             Some(Stored::Rec(rec)) if rec.gen_ > gen_ && rec.ver > ver => false,
             // At most one node owns a key at a time.
@@ -57,7 +58,7 @@ impl Keeper<'_> {
             ),
             // A newer version of the same owner is here already; its acknowledgement covers this one.
             Some(Stored::Rec(rec)) if rec.gen_ == gen_ && rec.ver > ver => false,
-            // The usual case: the next version from the owner that is known.
+            // The usual case: the next version from the known owner.
             Some(Stored::Rec(mut rec))
                 if rec.gen_ == gen_
                     && rec.confirmed
@@ -83,8 +84,9 @@ impl Keeper<'_> {
         }
     }
 
-    /// Keeps the newer of a copy without an owner and the state that is here. False if there is no room for it, or if no
-    /// correct member can have sent it. `is_awaited`: whether a client needs the copy here.
+    /// Keeps the newer of an ownerless copy and the local state. Returns false if there is no room
+    /// for the copy, or if no correct member can have sent it. `is_awaited`: whether a client needs
+    /// the copy here.
     pub(super) fn merge(
         &mut self,
         from: &NodeId,
@@ -106,7 +108,7 @@ impl Keeper<'_> {
             }
             Some(Slot::Own(_)) => {}
             Some(Slot::Rec(rec)) if (gen_, ver) <= (rec.gen_, rec.ver) => {
-                // `from` has this copy, so that we need not send it back.
+                // `from` has this copy, so we need not send it back.
                 self.slots.hold_ack(self.cx, from, key, gen_, ver);
             }
             _ if !self
@@ -123,8 +125,8 @@ impl Keeper<'_> {
         true
     }
 
-    /// Stores a record, and sends it to the nodes where it belongs, unless a live owner does so or our `Done` is sent. `from`
-    /// is a node that has the record already.
+    /// Stores a record, and sends it to the nodes where it belongs, unless a live owner does that
+    /// or we have sent our `Done`. `from` is a node that already has the record.
     pub(super) fn store(
         &mut self,
         key: Swept<'_>,

@@ -1,4 +1,5 @@
-//! Where keys belong in the installed view, and for which keys this node has been the home without a break.
+//! The placement of keys in the installed view, and the keys whose home this node has been without
+//! interruption.
 //!
 //! Rule: **Lineage** (placement).
 //!
@@ -13,8 +14,8 @@ use crate::protocol::placement::Placement;
 use crate::protocol::types::{Epoch, Key, NodeId};
 use crate::protocol::view::View;
 
-/// While no barrier completes, we remember the homes of at most this many views. After more views, authority waits for the
-/// barrier.
+/// The most placements that the lineage holds while no barrier completes. Beyond that, this node
+/// has no authority until the barrier completes.
 const LINEAGE_MAX: usize = 32;
 
 /// The installed view, as this node sees it.
@@ -26,11 +27,12 @@ pub(super) struct Layout {
     /// The members of `view`. All records share these ids to name their owners.
     ids: Vec<Arc<NodeId>>,
     placement: Placement,
-    /// The placement of the last barrier that this node completed, then all that were installed since. Empty if there is none.
+    /// The placement of this node's last complete barrier, followed by all placements installed
+    /// since. Empty if there is no such barrier.
     lineage: Vec<Placement>,
 }
 
-/// How a view differs from the view that was installed before it.
+/// How a view differs from the previously installed one.
 pub(super) struct Change {
     pub(super) is_same_cluster: bool,
     /// Whether the view has the next epoch of the same cluster.
@@ -38,7 +40,7 @@ pub(super) struct Change {
     pub(super) growth: Option<Growth>,
 }
 
-/// The members that a new placement adds, if it keeps all members of the placement before.
+/// The members that a new placement adds, if it keeps all members of the previous placement.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Growth {
     /// The position of this node in the new placement.
@@ -77,7 +79,7 @@ impl Layout {
         }
         let placement = Placement::of(&view).plant(planted);
         let backups = view.terms.backups as usize;
-        // With another number of backups, all slots have other keepers.
+        // With a different number of backups, the keepers of all slots change.
         let is_comparable = is_same_cluster && backups == self.backups;
         let change = Change {
             is_same_cluster,
@@ -97,7 +99,7 @@ impl Layout {
         self.lineage = vec![self.placement.clone()];
     }
 
-    /// Takes all authority from this node, until the barrier is complete.
+    /// Revokes all authority of this node until the barrier is complete.
     pub(super) fn forget_lineage(&mut self) {
         self.lineage.clear();
     }
@@ -143,12 +145,12 @@ impl Layout {
         self.placement.len() > self.backups.min(1)
     }
 
-    /// Whether `id` takes part in serving: it is active, in a view with enough members.
+    /// Whether `id` can serve: it is active, in a view with enough members.
     pub(super) fn can_serve(&self, id: &NodeId) -> bool {
         self.has_enough_members() && self.is_active(id)
     }
 
-    /// Whether this node takes part in serving.
+    /// Whether this node can serve.
     pub(super) fn serves(&self) -> bool {
         self.can_serve(&self.me)
     }
@@ -158,7 +160,7 @@ impl Layout {
         self.placement.keepers(key, owner, self.backups)
     }
 
-    /// The nodes where a record of `key` lives while it has no owner.
+    /// The nodes that hold the record of `key` while it has no owner.
     pub(super) fn top(&self, key: &Key) -> impl Iterator<Item = &NodeId> {
         self.placement.top(key, self.backups)
     }
@@ -173,18 +175,19 @@ impl Layout {
         self.placement.home(key) == Some(&self.me)
     }
 
-    /// Whether this node was the home of `key` from the last barrier that it completed up to the view before this one.
+    /// Whether this node was the home of `key` from its last complete barrier up to the previous
+    /// view.
     pub(super) fn was_home_before(&self, key: &Key) -> bool {
         let before = self.lineage.split_last().map(|(_, before)| before);
         before.is_some_and(|before| before.iter().all(|p| p.home(key) == Some(&self.me)))
     }
 
-    /// Whether this node has been the home of `key` since the last barrier that it completed.
+    /// Whether this node has been the home of `key` since its last complete barrier.
     pub(super) fn was_home_throughout(&self, key: &Key) -> bool {
         self.is_home(key) && self.was_home_before(key)
     }
 
-    /// The active members of the placement before this one, if the lineage has it.
+    /// The active members of the previous placement, if the lineage has it.
     pub(super) fn active_before(&self) -> impl Iterator<Item = &NodeId> {
         let before = self.lineage.iter().rev().nth(1);
         before.into_iter().flat_map(Placement::active)
@@ -195,7 +198,7 @@ impl Layout {
         self.lineage.len() == 2
     }
 
-    /// Whether it has changed more than once.
+    /// Whether the placement has changed more than once since the last complete barrier.
     pub(super) fn has_changed_often(&self) -> bool {
         self.lineage.len() > 2
     }
@@ -205,8 +208,8 @@ impl Layout {
         self.lineage.last().is_none_or(|p| *p == self.placement)
     }
 
-    /// Reduces the lineage to what it says of `key`. Authority is lost by any view in which another node is the home, and only a
-    /// barrier gives it back.
+    /// Reduces the lineage to its effect on `key`, for the model checker. Any view with another
+    /// home revokes authority, and only a barrier restores it.
     pub(super) fn forget_history(&mut self, key: &Key) {
         if self.was_home_throughout(key) {
             self.restart_lineage();

@@ -1,9 +1,11 @@
-//! What becomes of requests when their node leaves. First the node quiesces: it refuses its clients, and starts no request of a peer.
-//! When it is quiet, a view comes in which it is leaving, and it ends all its servers.
+//! Graceful shutdown of a shard: what happens to requests when their node leaves. First the node
+//! quiesces: it refuses its clients, and starts no request of a peer. Once it is quiet, a new view
+//! marks it as leaving, and it stops all its actors.
 //!
 //! Rule: **Quiesce** (views).
 //!
-//! [`Leave`] owns how far this node is. The rule moves the requests of ended servers to the wanted ones, or ends them in the books.
+//! [`Leave`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
+//! to the unrouted requests, or ends them in [`Books`].
 
 use super::books::{Books, Pending};
 use super::effect::{Effect, Effects};
@@ -27,7 +29,8 @@ impl Leave {
         self.quiescing
     }
 
-    /// Whether a request must wait for the next view. A leaving node starts no requests of peers, which send them again.
+    /// Whether a request must wait for the next view. A leaving node starts no requests of peers;
+    /// the peers retransmit them.
     pub(super) fn defers(&self, pending: &Pending) -> bool {
         self.quiescing && pending.is_of_peer()
     }
@@ -38,8 +41,8 @@ pub(super) fn is_quiet(books: &Books, wanted: &Wanted) -> bool {
     books.pending() == wanted.requests().filter(|p| p.is_of_peer()).count()
 }
 
-/// Ends the server of a key that this node has given up. The requests of its own clients wait without a claim, since a leaving node
-/// does not serve. `rests`: how many servers were put to rest here.
+/// Stops the actor of a key that this node has given up. The requests of local clients wait without
+/// a claim, since a leaving node does not serve. `rests`: the shard's count of passivations.
 pub(super) fn give_up(
     books: &mut Books,
     wanted: &mut Wanted,
@@ -63,14 +66,15 @@ pub(super) fn give_up(
     for handled in own.waiting {
         let mut pending = books.drop_reply(handled);
         pending.mark_as_retry();
-        // The server handled this request, and perhaps not all keepers have the result. Only an id makes a retry safe.
+        // The actor has handled this request, but some keepers may lack the result. Only an id
+        // makes a retry safe.
         if pending.request().has_id() {
             take_back(books, pending);
         } else {
             books.finish(pending, Answer::Unknown, out);
         }
     }
-    // The server did not handle these requests: the record has the state before them.
+    // The actor has not handled these requests: the record has the state before them.
     for pending in own.running {
         take_back(books, pending);
     }

@@ -1,12 +1,14 @@
-//! A client may ask where a server and its copies are. The home of the key answers, if it has authority and a lease. The node of the
-//! client asks again until it has an answer.
+//! Locate queries: a client may ask where an actor and its copies are. The home of the key answers
+//! if it has authority and a lease. The client's node retransmits the query until it has an answer.
 //!
-//! A new home gets its authority from the barrier, which a degraded cluster does not complete. There the home begins an inquiry. It may
-//! have no memory for a record that names the owner, so the node of the client asks all members, and the owner answers for itself.
+//! A new home gets its authority from the barrier, which a degraded cluster does not complete.
+//! There the home starts a key recovery. It may lack the memory for a record that names the owner,
+//! so the client's node asks all members, and the owner answers for itself.
 //!
 //! Rule: **Locate** (directory).
 //!
-//! [`Questions`] owns the open questions of this node's clients. [`Locator`] counts them in the books, reads slots, and begins inquiries.
+//! [`Questions`] owns the open queries of this node's clients. [`Locator`] counts them in
+//! [`Books`], reads slots, and starts key recoveries.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,7 @@ use super::slots::{Slot, Slots, Swept};
 use super::store::table::{Role, Tagged};
 use crate::protocol::types::{Key, NodeId};
 
-/// The questions that have no answer yet.
+/// The locate queries that have no answer yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Questions {
     by_token: BTreeMap<u64, Question>,
@@ -32,7 +34,7 @@ impl Questions {
     }
 }
 
-/// The questions, with all that they may touch.
+/// The locate rule, with everything that it may touch.
 pub(super) struct Locator<'a> {
     pub(super) cx: &'a Context,
     pub(super) questions: &'a mut Questions,
@@ -42,7 +44,7 @@ pub(super) struct Locator<'a> {
 }
 
 impl Locator<'_> {
-    /// Starts to find out where a server is, for a client.
+    /// Starts a client's query for the location of an actor.
     pub(super) fn locate(&mut self, leased: bool, token: u64, key: &Key, out: &mut dyn Effects) {
         if self.questions.by_token.len() < self.books.pending_max()
             && let Some(question) = self.books.open_question(key)
@@ -54,14 +56,14 @@ impl Locator<'_> {
         }
     }
 
-    /// Asks all open questions again.
+    /// Retransmits all open queries.
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
         for token in self.questions.tokens() {
             self.ask_home(leased, token, out);
         }
     }
 
-    /// Answers the question of a member, which may be this node, if this node may.
+    /// Answers the query of a member, which may be this node, if this node is allowed to answer.
     pub(super) fn tell(
         &mut self,
         leased: bool,
@@ -91,7 +93,7 @@ impl Locator<'_> {
         }
     }
 
-    /// Answers the questions that have waited for the inquiry about `key`.
+    /// Answers the queries that have waited for the recovery of `key`.
     pub(super) fn tell_askers(&mut self, leased: bool, key: Swept<'_>, out: &mut dyn Effects) {
         for (to, token) in self.inquiries.take_askers(&key) {
             self.tell(leased, &to, token, key, out);
@@ -105,7 +107,7 @@ impl Locator<'_> {
         }
     }
 
-    /// Rejects all questions, since this node does not serve.
+    /// Rejects all queries, since this node does not serve.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
         for token in self.questions.tokens() {
             self.close(token);
@@ -113,7 +115,7 @@ impl Locator<'_> {
         }
     }
 
-    /// Rejects the questions about `key`, which is unavailable.
+    /// Rejects the queries for `key`, which is unavailable.
     pub(super) fn turn_away(&mut self, key: &Key, out: &mut dyn Effects) {
         let all = self.questions.by_token.iter();
         let about = all.filter(|(_, question)| question.key() == key);
@@ -123,13 +125,13 @@ impl Locator<'_> {
         }
     }
 
-    /// Removes a question. False if there is no such question.
+    /// Removes a query. Returns false if there is no such query.
     pub(super) fn close(&mut self, token: u64) -> bool {
         let question = self.questions.by_token.remove(&token);
         question.map(|it| self.books.close_question(it)).is_some()
     }
 
-    /// Asks the home where the server of this question is, or answers the question as the home.
+    /// Sends this query to the home of its key, or answers it if this node is the home.
     fn ask_home(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
         let Some(question) = self.questions.by_token.get(&token) else {
             return;
@@ -144,7 +146,7 @@ impl Locator<'_> {
         self.tell(leased, layout.me(), token, key, out);
     }
 
-    /// Whether the barrier may wait for memory.
+    /// Whether the barrier may be blocked by a lack of memory.
     fn is_degraded(&self) -> bool {
         !self.cx.room.refusing.is_empty() && !self.cx.barrier.is_complete()
     }
@@ -158,7 +160,8 @@ impl Locator<'_> {
         }
         let found = slot.filter(|slot| slot.role() != Role::Blank);
         if found.is_some_and(Slot::has_lost_its_state) {
-            // The server lost its state, and its keepers may not know yet. Then it goes to rest, or gets a state again.
+            // The actor has lost its state, and its keepers may not know that yet. It will soon be
+            // passivated, or get a state again.
             return None;
         }
         Some(found.map(|slot| match slot {

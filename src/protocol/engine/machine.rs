@@ -1,8 +1,9 @@
-//! [`Engine`] holds the states of all rules, and lends each rule what it may touch. Only this module and its files see the fields.
-//! They decide which rule gets an input, and in which order rules run.
+//! [`Engine`] holds the state of all rules, and lends each rule what it may touch. Only this module
+//! and its submodules see the fields. They dispatch each input to its rule, and decide in which
+//! order rules run.
 //!
-//! `steps` takes the inputs, `install` a view, and `receive` the messages. `queries` answers the driver, `disk` the cuts,
-//! and `inspect` the tests.
+//! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
+//! driver, `disk` the checkpoints, and `inspect` the tests.
 
 mod disk;
 mod inspect;
@@ -41,7 +42,7 @@ use crate::protocol::ring::Issuer;
 use crate::protocol::types::{Epoch, Key, NodeId};
 use crate::protocol::view::View;
 
-/// The state machine of one part of the key space at one node.
+/// The state machine of one shard on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Engine {
     cx: Context,
@@ -58,12 +59,12 @@ pub struct Engine {
     rests: Rests,
     moves: Moves,
     leave: Leave,
-    /// The latest epoch before which no disk can bring back a copy.
+    /// The latest epoch such that no disk can restore a copy from before it.
     purged: Epoch,
 }
 
 impl Engine {
-    /// The part number `part` of a node that is alone.
+    /// Creates the shard with the index `part`, for a node that is alone.
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, part: u16) -> Self {
         Self {
             books: Books::new(Issuer::new(&me, part), pending_max),
@@ -92,7 +93,7 @@ impl Engine {
         }
     }
 
-    /// Sets the limit for the bytes that wait in this part.
+    /// Sets the limit for the pending bytes of this shard.
     #[must_use]
     pub fn with_bytes_max(mut self, bytes_max: usize) -> Self {
         let left = self.parked.take_share_of(bytes_max);
@@ -100,21 +101,22 @@ impl Engine {
         self
     }
 
-    /// Sets for how many ticks the record of a deleted server stays at least.
+    /// Sets the minimum lifetime of a tombstone, in ticks.
     #[must_use]
     pub fn with_blanks_for(mut self, ticks: u64) -> Self {
         self.slots.set_blanks_for(ticks);
         self
     }
 
-    /// Sets the limit for the keys of this part, owned or copied. Beyond it, the part refuses new servers.
+    /// Sets the limit for the keys of this shard, owned or copied. Beyond it, the shard refuses new
+    /// actors.
     #[must_use]
     pub fn with_servers_max(mut self, slots_max: usize) -> Self {
         self.slots.set_max(slots_max);
         self
     }
 
-    /// Takes in a request of a client or of a peer, and sends it on its way.
+    /// Accepts a request from a client or a peer, and routes it.
     fn accept(
         &mut self,
         key: Key,
@@ -134,7 +136,7 @@ impl Engine {
         }
     }
 
-    /// Ends every step: sends our `Done` if it is due.
+    /// Runs at the end of every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
             self.cx.lost.restart(self.cx.layout.view());
@@ -143,7 +145,7 @@ impl Engine {
         }
     }
 
-    /// Completes the barrier if all members are done, and runs all that has waited for it.
+    /// Completes the barrier if all members are done, and runs the work that waited for it.
     fn try_complete(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.try_complete(&self.cx.layout) {
             return;

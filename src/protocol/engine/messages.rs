@@ -1,4 +1,5 @@
-//! The inputs and outcomes that the driver passes to a part, and the messages between the parts of two nodes.
+//! The inputs and outcomes that the driver passes to the engine, and the messages between the
+//! shards of two nodes.
 
 use std::sync::Arc;
 
@@ -13,36 +14,40 @@ use super::super::view::View;
 use super::room::Room;
 use super::selection::{Page, Selection};
 
-/// The first byte of a condemned call: see [`Request::condemn`]. The layer above begins no call with it.
+/// The first byte of a quarantined call: see [`Request::condemn`]. The layer above never starts a
+/// call with this byte.
 const CONDEMNED: u8 = u8::MAX;
 
-/// The most bytes of names in a condemned call.
+/// The most bytes of node names in a quarantined call.
 const NAMES_MAX: usize = u8::MAX as usize;
 
-/// A request of a client to a server.
+/// A request from a client to an actor.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Request {
-    /// The id from the first node that forwarded the request.
+    /// The id that the first forwarding node gave the request.
     pub id: Option<RequestId>,
-    /// The call, as the layer above encodes it.
+    /// The call, as the layer above serializes it.
     pub payload: Blob,
-    /// Whether the client gave an id, by which its retries are recognised. The id is in the first 16 bytes of the payload. It
-    /// has no field of its own, since few clients give one.
+    /// Whether the client gave an id (an idempotency key), by which its retries are deduplicated.
+    /// The id is in the first 16 bytes of the payload. It has no field of its own, since few
+    /// clients give one.
     pub once: bool,
-    /// The request was sent or handled before. A node that cannot tell whether it was carried out must not carry it out.
+    /// Whether the request was sent or handled before. A node that cannot determine whether it was
+    /// executed must not execute it.
     pub again: bool,
     /// How many ids, counting back from `id`, may still be retried: see [`Issuer::span`](super::super::ring::Issuer::span).
     pub span: u16,
-    /// When the client made the call, in milliseconds since 1970. Each copy of the request has the same time. 0 if nobody said.
+    /// When the client made the call, in milliseconds since 1970. Each duplicate of the request has
+    /// the same time. 0 if unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub made_ms: u64,
-    /// The spans of the caller, as the layer above encodes them. No rule reads them.
+    /// The caller's tracing spans, as the layer above serializes them. No rule reads them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trace: Option<Arc<Blob>>,
 }
 
 impl Request {
-    /// The ids by which the server recognises the request.
+    /// The ids by which the actor deduplicates the request.
     pub fn ids(&self) -> Ids {
         let once = match self.once {
             true => self.payload.first_chunk::<16>(),
@@ -62,8 +67,9 @@ impl Request {
         self.payload.get(before..).unwrap_or_default()
     }
 
-    /// Condemns the request, since all of these nodes died with it: its handler must not get it again. The server sends the reply
-    /// that it remembers, or reports a crash.
+    /// Quarantines the request as a poison message, since all of these nodes died while they had
+    /// it. Its handler must not get it again. The actor sends the reply from its dedup window, or
+    /// reports a crash.
     pub(super) fn condemn(&mut self, dead: &[NodeName]) {
         let names: Vec<&str> = dead.iter().map(NodeName::as_str).collect();
         let mut names = names.join(", ");
@@ -74,7 +80,7 @@ impl Request {
         self.set_call(&[&marked, self.call()].concat());
     }
 
-    /// Condemns the request where there is no room for names and call.
+    /// Quarantines the request without the names and the call, for which there is no room.
     pub(super) fn condemn_briefly(&mut self) {
         self.set_call(&[CONDEMNED]);
     }
@@ -84,12 +90,13 @@ impl Request {
         self.payload = [&self.payload[..before], call].concat().into();
     }
 
-    /// Whether the handler must not get the request.
+    /// Whether the request is quarantined: its handler must not get it.
     pub(super) fn is_condemned(&self) -> bool {
         self.call().first() == Some(&CONDEMNED)
     }
 
-    /// If the request is condemned: the names of the nodes that died with it, and the call.
+    /// If the request is quarantined: the names of the nodes that died while they had it, and the
+    /// call.
     pub fn condemned(&self) -> Option<(&str, &[u8])> {
         let (_, rest) = self.call().split_first().filter(|_| self.is_condemned())?;
         let Some((len, rest)) = rest.split_first() else {
@@ -99,12 +106,12 @@ impl Request {
         Some((str::from_utf8(names).ok()?, call))
     }
 
-    /// Whether the server can recognise a retry of this request.
+    /// Whether the actor can recognise a retry of this request.
     pub(crate) fn has_id(&self) -> bool {
         self.id.is_some() || self.once
     }
 
-    /// Whether the two are tries of one request.
+    /// Whether both are attempts of the same request.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.has_id() && (self.id, self.ids().once) == (other.id, other.ids().once)
     }
@@ -113,35 +120,36 @@ impl Request {
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// The reply of the server. The state that it was computed from is backed up. A failure is a reply like any other: the layer
-    /// above tells them apart.
+    /// The actor's reply. The state that it was computed from is replicated. A failure is a reply
+    /// like any other: the layer above distinguishes them.
     Reply(Blob),
-    /// Not carried out: too many requests wait.
+    /// Not executed: too many requests are pending.
     Overloaded,
-    /// Not carried out: the node leaves.
+    /// Not executed: the node is leaving.
     Leaving,
-    /// Not carried out: the node has no lease, or is alone.
+    /// Not executed: the node has no lease, or is alone.
     NotServing,
-    /// It may have been carried out.
+    /// The request may have been executed.
     Unknown,
-    /// Not carried out: there is no such server, and no room for a new one.
+    /// Not executed: the actor does not exist, and there is no room to create it.
     Full,
-    /// Not carried out: no member hosts the server type.
+    /// Not executed: no member hosts the actor type.
     NotHosted,
-    /// Not carried out: this member owns the server, or is to claim it. The node that forwarded the request sends it there, and
-    /// so always knows which node has it. No client gets this answer.
+    /// Not executed, but redirected: this member owns the actor, or is to claim it. The forwarding
+    /// node sends the request there, and so always knows which node has it. No client gets this
+    /// answer.
     Elsewhere(NodeId),
-    /// Not carried out, nor will it be: this request of that server is condemned (see `suspects`), and no other node is left
-    /// that could report the crash.
+    /// Not executed, now or later: this request for this actor is quarantined (see `suspects`), and
+    /// no other node is left that could report the crash.
     Condemned(Box<(Key, Request)>),
-    /// Not carried out: a member that is missing in an outage may have the latest version.
+    /// Not executed: a member that is missing in an outage may have the latest version.
     Unavailable,
 }
 
-/// Where a server and its copies are, according to its home.
+/// Where an actor and its copies are, according to its home.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Located {
-    /// The node of the server; none if it is at rest.
+    /// The node of the actor; none if the actor is passivated.
     pub owner: Option<NodeId>,
     /// The nodes of its records.
     pub keepers: Vec<NodeId>,
@@ -149,17 +157,20 @@ pub struct Located {
     pub version: u64,
 }
 
-/// A message between the parts of two nodes. The frame around it carries the cluster and the epoch.
+/// A message between the shards of two nodes. The enclosing frame carries the cluster and the
+/// epoch.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Msg {
     /// To the home: the sender wants to own this key, or to know its owner.
     Claim {
         /// The key.
         key: Key,
-        /// How many servers the sender had put to rest when it began to want this one.
+        /// How many actors the sender had passivated when the first request began to wait for this
+        /// key.
         rests: u64,
     },
-    /// From the home: this member owns the key, or is to claim it, since the receiver does not host its server type.
+    /// From the home: this member owns the key, or is to claim it, since the receiver does not host
+    /// the actor type.
     OwnerIs {
         /// The key.
         key: Key,
@@ -199,7 +210,7 @@ pub enum Msg {
         /// The version that is kept.
         ver: u64,
     },
-    /// A copy without an owner, to a node where such copies belong.
+    /// An ownerless copy, sent to a node where such copies belong.
     Hold {
         /// The key.
         key: Key,
@@ -221,43 +232,46 @@ pub enum Msg {
     },
     /// The sender's copies of this epoch are all acknowledged.
     Done {
-        /// Whether the sender has the receiver's `Done`. If not, the receiver sends it again.
+        /// Whether the sender has received the receiver's `Done`. If not, the receiver retransmits
+        /// it.
         heard: bool,
-        /// Whether the sender has neither older copies nor requests left from earlier views: see `engine/slots/blanks.rs`.
+        /// Whether the sender holds neither older copies nor requests from earlier views: see
+        /// `engine/slots/blanks.rs`.
         clean: bool,
     },
     /// A client's request, to the owner.
     Forward {
         /// The key.
         key: Key,
-        /// The sender's name for the request.
+        /// The sender's token for the request.
         token: u64,
         /// The request, with an id.
         request: Request,
     },
     /// The answer to a forwarded request.
     Reply {
-        /// The receiver's name for the request.
+        /// The receiver's token for the request.
         token: u64,
         /// The answer.
         #[serde(deserialize_with = "answer")]
         answer: Answer,
     },
-    /// To the home: where is this server?
+    /// To the home: where is this actor?
     Locate {
         /// The key.
         key: Key,
-        /// The sender's name for the question.
+        /// The sender's token for the query.
         token: u64,
     },
-    /// The answer of the home; none if there is no such server.
+    /// The answer of the home; none if the actor does not exist.
     Located {
-        /// The receiver's name for the question.
+        /// The receiver's token for the query.
         token: u64,
         /// The answer.
         found: Option<Located>,
     },
-    /// From a home without authority, to every member: what do you have of this key?
+    /// From a home without authority to every member, for a key recovery: what do you have of this
+    /// key?
     Inquire {
         /// The key.
         key: Key,
@@ -269,21 +283,21 @@ pub enum Msg {
         /// What the sender has.
         report: Report,
     },
-    /// From the home: there is no such server, and no room for one more.
+    /// From the home: the actor does not exist, and there is no room to create it.
     Full {
         /// The key.
         key: Key,
     },
-    /// To a node that asked for the version of this server: it has changed since.
+    /// To a node that asked for the version of this actor: the actor has changed since.
     Changed {
         /// The key.
         key: Key,
     },
-    /// Which servers of this server type does the receiver know as their home?
+    /// A key scan: which actors of this type have the receiver as their home?
     ListKeys {
-        /// The sender's name for the list.
+        /// The sender's token for the scan.
         token: u64,
-        /// The server type.
+        /// The actor type.
         kind: Kind,
         /// The lowest hash.
         from: u64,
@@ -296,14 +310,14 @@ pub enum Msg {
     },
     /// The answer to `ListKeys`, in the same epoch.
     Keys {
-        /// The receiver's name for the list.
+        /// The receiver's token for the scan.
         token: u64,
         /// The answer.
         page: Page,
     },
-    /// From the owner to a keeper: what has changed in a large state.
+    /// From the owner to a keeper: the delta of a large state.
     Patch(Patch),
-    /// There is no older copy of this deleted server: nobody needs its record any more.
+    /// No older copy of this deleted actor is left, so its tombstone can be dropped.
     Erase {
         /// The key.
         key: Key,
@@ -312,9 +326,10 @@ pub enum Msg {
         /// Its version.
         ver: u64,
     },
-    /// The sender does not know a message of the receiver.
+    /// The sender does not know the type of a message that the receiver sent.
     NotKnown(NotKnown),
-    /// From the home, to a claim or a `Locate`: a member that is missing in an outage may have the latest version.
+    /// From the home, in answer to a claim or a `Locate`: a member that is missing in an outage may
+    /// have the latest version.
     Unavailable {
         /// The key.
         key: Key,
@@ -328,12 +343,13 @@ pub enum Msg {
     },
 }
 
-/// Reads an answer. One that only later releases know leaves open whether the request was carried out.
+/// Deserializes an answer. One that only later releases know becomes `Unknown`: the request may
+/// have been executed.
 fn answer<'de, D: Deserializer<'de>>(from: D) -> Result<Answer, D::Error> {
     Ok(Answer::deserialize(from).unwrap_or(Answer::Unknown))
 }
 
-/// What has changed in a state: see `patch`.
+/// The delta between two versions of a state: see `patch`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Patch {
     /// The key.
@@ -399,35 +415,36 @@ impl Msg {
     }
 }
 
-/// The outcome of a request at its server.
+/// The outcome of a request at its actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ran {
     /// Handled, or failed; `data` is the new state, none if it did not change.
     Done {
         /// What the client gets.
         reply: Blob,
-        /// The state to back up.
+        /// The state to replicate.
         data: Option<Blob>,
     },
     /// Handled for the first time, and nothing but the dedup window has changed.
     Read {
         /// The reply to the client.
         reply: Blob,
-        /// The state with the id of the request. None if there is no memory to back that up.
+        /// The state with the id of the request. None if there is no memory to replicate it.
         data: Option<Blob>,
     },
-    /// Not handled: an earlier try may have been carried out, and the server has forgotten whether it was.
+    /// Not handled: an earlier attempt may have been executed, and the actor has forgotten whether
+    /// it was.
     Unknown,
 }
 
-/// An input of a part.
+/// An input of the engine.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
-    /// A client of this node calls a server.
+    /// A client of this node calls an actor.
     Request {
-        /// The driver's name for the request; used once.
+        /// The driver's token for the request; used once.
         token: u64,
-        /// The key of the server.
+        /// The key of the actor.
         key: Key,
         /// The request.
         request: Request,
@@ -435,61 +452,62 @@ pub enum Input {
         /// epoch and, if no answer comes, in the next. The hint may be wrong: a node that does not own the key asks the home.
         hint: Option<NodeId>,
     },
-    /// A client of this node asks where a server is.
+    /// A client of this node asks where an actor is.
     Locate {
-        /// The driver's name for the question; used once.
+        /// The driver's token for the query; used once.
         token: u64,
-        /// The key of the server.
+        /// The key of the actor.
         key: Key,
     },
-    /// A client wants the keys of a server type, a range at a time.
+    /// A client scans the keys of an actor type, one range at a time.
     List {
-        /// The driver's name for the list; used once.
+        /// The driver's token for the scan; used once.
         token: u64,
-        /// The server type.
+        /// The actor type.
         kind: Kind,
         /// The lowest hash.
         from: u64,
         /// The keys that the client wants.
         selection: Box<Selection>,
     },
-    /// A client gave up: forget its request if that has not started.
+    /// A client has cancelled its request: drop the request if it has not started.
     Cancel {
         /// The request's key.
         key: Key,
         /// The request's token.
         token: u64,
     },
-    /// The server of `key` handled the oldest request that this part passed to it.
+    /// The actor of `key` has handled the oldest request that this shard passed to it.
     Ran {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
         /// The outcome.
         ran: Ran,
     },
-    /// The server of `key` ended. With `again`, a `Restart` follows. Otherwise the next request starts the server.
+    /// The actor of `key` has exited. With `again`, a `Restart` follows. Otherwise the next request
+    /// starts the actor.
     Exited {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
         /// Whether a restart follows.
         again: bool,
     },
-    /// The supervisor restarts the server now.
+    /// The supervisor restarts the actor now.
     Restart {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
     },
-    /// The server got no request for long: it may go to rest.
+    /// The actor has been idle for a long time: it may be passivated.
     Rest {
         /// The key.
         key: Key,
-        /// The generation of the server.
+        /// The generation of the actor.
         gen_: Epoch,
     },
     /// The actor should move. Its requests are deferred, and a `Rest` completes the move.
@@ -501,11 +519,12 @@ pub enum Input {
         /// The member that should own it.
         to: NodeId,
     },
-    /// This is what the members report of their memory now.
+    /// The current memory status of the members.
     Room(Box<Room>),
-    /// This node needs the memory of its surplus records. All disks have what the members had at the last such input.
+    /// This node needs the memory of its surplus records. All disks have what the members had at
+    /// the previous `DropSurplus`.
     DropSurplus,
-    /// A message of a peer.
+    /// A message from a peer.
     Message {
         /// The sender.
         from: NodeId,
@@ -516,17 +535,20 @@ pub enum Input {
     },
     /// This view was decided.
     Install(View),
-    /// All parts of this node have completed the barrier of this epoch: every copy is in place, so that a node may be lost.
+    /// All shards of this node have completed the barrier of this epoch: every copy is in place, so
+    /// the cluster can survive the loss of a node.
     Calm(Epoch),
-    /// There is room for more of the copies that a new view needs: see [`is_healing`](super::Engine::is_healing).
+    /// There is room for more of the repair copies that a new view needs: see
+    /// [`is_healing`](super::Engine::is_healing).
     Heal,
-    /// Time has passed: send old unacknowledged messages again, and answer clients that only waited for the lease.
+    /// Time has passed: retransmit old unacknowledged messages, and answer the clients that only
+    /// waited for the lease.
     Tick,
-    /// A peer was connected: send all unacknowledged and unanswered messages again at once.
+    /// A peer has connected: retransmit all unacknowledged and unanswered messages at once.
     Linked,
-    /// This node may answer again.
+    /// This node has a lease again, and may answer.
     Leased,
-    /// Take no new requests: the node is about to leave.
+    /// Accept no new requests: the node is about to leave.
     Quiesce,
     /// This node does not serve: reject the requests that have not started.
     Refuse,
@@ -569,7 +591,7 @@ impl<'a> Copied<'a> {
         }
     }
 
-    /// Turns the copy into a message.
+    /// Converts the copy into a message.
     pub fn to_msg(self, key: Key) -> Msg {
         let Self {
             is_hold,
@@ -596,12 +618,12 @@ impl<'a> Copied<'a> {
     }
 }
 
-/// About how many bytes a waiting request takes besides its payload: its places in the queues, its key, and the port of its
-/// client.
+/// About how many bytes a pending request takes besides its payload: its queue entries, its key,
+/// and the reply sender of its client.
 pub const REQUEST_BYTES: usize = 512;
 
 impl Request {
-    /// How many bytes this counts while it waits.
+    /// The bytes that this request counts against the quota.
     pub fn weight(&self) -> usize {
         REQUEST_BYTES + self.content_bytes()
     }
@@ -612,7 +634,7 @@ impl Request {
 }
 
 impl Msg {
-    /// Whether it answers a message of the peer, which may have been sent long before.
+    /// Whether this message answers one from the peer, which may have been sent long before.
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::PutAck { .. }
@@ -641,12 +663,12 @@ impl Msg {
         }
     }
 
-    /// How many bytes this counts while it waits.
+    /// The bytes that this message counts while it is queued.
     pub fn weight(&self) -> usize {
         REQUEST_BYTES + self.content_bytes()
     }
 
-    /// How many bytes of states, calls, answers and keys it has.
+    /// The bytes of the states, calls, answers and keys in this message.
     pub(crate) fn content_bytes(&self) -> usize {
         match self {
             Self::Grant { data, .. }
@@ -695,7 +717,7 @@ impl Ran {
         }
     }
 
-    /// How many bytes this counts while it waits.
+    /// The bytes that this outcome counts while it is queued.
     pub fn weight(&self) -> usize {
         let bytes = match self {
             Self::Done { reply, data } | Self::Read { reply, data } => {

@@ -1,4 +1,5 @@
-//! Moves an actor to a chosen member. A move is a passivation and the next activation, so it needs no new way to change the owner.
+//! Actor migration: moves an actor to a chosen member. A move is a passivation followed by an
+//! activation, so it needs no new way to change the owner.
 //!
 //! ```text
 //!   owner                                 home                      target
@@ -13,13 +14,18 @@
 //!
 //! Rule: **Move** (placement).
 //!
-//! - *A key has at most one owner, and no call is lost.* The owner passivates the actor as `rest.rs` says: when it owes no answer and its
-//!   keepers have the state, timers included. A deferred request has not reached the actor, and goes the way of any waiting request.
-//! - *An old grant stays void.* `rest.rs` relies on requests not waiting where their actor lives. Deferred requests do. So they count as
-//!   having come after the passivation.
-//! - *A reservation is only advice.* It changes whom the home names for a key without an owner, as for a claimant that does not host the
-//!   type. If it is lost, late or wrong, the actor lands on another member.
-//! - *The delay is bounded.* If the actor is not idle within [`DRAIN_TICKS`], or a new view comes, it gets the deferred requests and stays.
+//! - *A key has at most one owner, and no call is lost.* The owner passivates the actor as
+//!   described in `rest.rs`: when it owes no answer and its keepers have the state, timers
+//!   included. A deferred request has not reached the actor, and is routed like any other waiting
+//!   request.
+//! - *An old grant stays void.* `rest.rs` assumes that no request waits for a key on the node that
+//!   owns it. Deferred requests do wait there, so they count as having arrived after the
+//!   passivation.
+//! - *A reservation is only advice.* It changes which member the home names for an ownerless key,
+//!   as for a claimant that does not host the type. If the reservation is lost, late or wrong, the
+//!   actor is activated on another member.
+//! - *The delay is bounded.* If the actor is not idle within [`DRAIN_TICKS`], or the view changes,
+//!   it gets the deferred requests and stays.
 //!
 //! [`Moves`] owns the keys that are about to leave this node, and the reservations of this home.
 
@@ -27,16 +33,16 @@ use std::collections::BTreeMap;
 
 use crate::protocol::types::{Key, NodeId};
 
-/// For how many ticks an owner defers the requests of an actor that is to move.
+/// The drain timeout: for how many ticks an owner defers the requests of an actor that is to move.
 const DRAIN_TICKS: u64 = 3;
 
 /// For how many ticks a home keeps a reservation.
 const RESERVED_TICKS: u64 = 20;
 
-/// The most keys that are about to leave, and the most reservations. Further ones are dropped.
+/// The most draining keys, and the most reservations. Further ones are dropped.
 const MOVES_MAX: usize = 4_096;
 
-/// Keys, each with its target and the tick at which that was chosen.
+/// Keys, each with its target and the tick at which the target was chosen.
 type Targets = BTreeMap<Key, (NodeId, u64)>;
 
 /// The moves that concern this node, in this epoch.
@@ -65,7 +71,8 @@ impl Moves {
         self.draining.remove(key).map(|(to, _)| to)
     }
 
-    /// Drops the old reservations, and ends the drains that have taken too long. Returns their keys.
+    /// Drops the expired reservations, and ends the drains that have timed out. Returns the keys of
+    /// those drains.
     pub(super) fn expire(&mut self, tick: u64) -> Vec<Key> {
         self.reserved
             .retain(|_, (_, since)| tick < *since + RESERVED_TICKS);
@@ -83,7 +90,7 @@ impl Moves {
         std::mem::take(self).draining.into_keys().collect()
     }
 
-    /// Notes, at the home, who should own `key` next.
+    /// Records, at the home, which member should own `key` next.
     pub(super) fn reserve(&mut self, key: Key, to: NodeId, tick: u64) {
         if self.reserved.len() < MOVES_MAX {
             self.reserved.insert(key, (to, tick));

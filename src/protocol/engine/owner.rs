@@ -1,13 +1,15 @@
-//! The owner's side. The owner passes requests to the server one after the other, and replicates each new state to the keepers.
-//! A reply leaves when every keeper has the version that it was computed from. The report of a failure waits in the same way,
-//! since it tells what the server saw.
+//! The primary's side of replication. The owner passes requests to the actor in order, and
+//! replicates each new state to the keepers. A reply is sent when every keeper has the version that
+//! the reply was computed from. The report of a failure waits in the same way, since it reveals the
+//! state that the actor saw.
 //!
-//! The server does not wait for the keepers: it handles later requests in memory, and their replies wait for the acknowledgement
-//! of their own version.
+//! Replication is pipelined: the actor does not wait for the keepers. It handles later requests in
+//! memory, and each reply waits for the acknowledgement of its own version.
 //!
 //! Rule: **Replication** (owner).
 //!
-//! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends requests in the books.
+//! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
+//! requests in [`Books`].
 
 use super::books::{Books, Handled, Origin, Pending};
 use super::context::Context;
@@ -22,7 +24,7 @@ use crate::protocol::ring::Known;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// The owner of one key, with all that it may touch.
+/// The replication rule for one owned key, with everything that it may touch.
 pub(super) struct Owner<'a> {
     pub(super) cx: &'a Context,
     pub(super) own: Owned<'a>,
@@ -30,7 +32,7 @@ pub(super) struct Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// Records the outcome of the oldest request that we passed to the server.
+    /// Records the outcome of the oldest request that we passed to the actor.
     pub(super) fn ran(&mut self, leased: bool, ran: Ran, out: &mut dyn Effects) {
         match self.own.running_mut().pop_front() {
             Some(pending) => self.record(leased, pending, ran, out),
@@ -41,7 +43,7 @@ impl Owner<'_> {
         }
     }
 
-    /// Records the outcome of a request that a client sent to the server directly.
+    /// Records the outcome of a request that a client sent to the actor directly.
     pub(super) fn served(
         &mut self,
         leased: bool,
@@ -54,8 +56,8 @@ impl Owner<'_> {
         self.record(leased, pending, ran, out);
     }
 
-    /// Answers a request that the server has not begun to handle. The answer says nothing of the state, so it waits neither for the
-    /// keepers nor for the lease.
+    /// Answers a request that the actor has not begun to handle. The answer reveals nothing about
+    /// the state, so it waits neither for the keepers nor for the lease.
     pub(super) fn answer_early(&mut self, request: &Request, reply: Blob, out: &mut dyn Effects) {
         let running = self.own.running_mut();
         let at = running.iter().position(|it| it.request() == request);
@@ -63,14 +65,14 @@ impl Owner<'_> {
             return;
         };
         if request.again {
-            // Nobody knows how an earlier try ended.
+            // The outcome of an earlier attempt is unknown.
             return self.books.finish(pending, Answer::Unknown, out);
         }
         self.books.refuse(pending.origin(), &reply);
         self.books.finish(pending, Answer::Reply(reply), out);
     }
 
-    /// Notes that a keeper has this version, and sends the replies that waited for it.
+    /// Records that a keeper has this version, and sends the replies that waited for it.
     pub(super) fn put_ack(&mut self, leased: bool, from: &NodeId, ver: u64, out: &mut dyn Effects) {
         if ver > self.own.ver {
             let (key, latest) = (self.own.key(), self.own.ver);
@@ -99,7 +101,7 @@ impl Owner<'_> {
         if let Some(data) = data {
             self.own.write(data);
         }
-        // A request with the id of a client makes a version, unless it is a retry.
+        // A request with a client's id creates a version, unless it is a retry.
         let request = pending.request();
         let may_be_write =
             || changed || request.once || request.again && self.may_remember(request);
@@ -116,7 +118,7 @@ impl Owner<'_> {
         self.shed(out);
     }
 
-    /// Whether the dedup window may have this request, which then may have been a write.
+    /// Whether the dedup window may contain this request, which then may have been a write.
     #[cold]
     fn may_remember(&self, request: &Request) -> bool {
         let is_new = |it: Snapshot| it.ring.judge(request.ids(), self.cx.planted) == Known::New;
@@ -126,7 +128,7 @@ impl Owner<'_> {
     /// Sends the replies whose version every keeper has, if this node may answer.
     fn send_replies(&mut self, leased: bool, out: &mut dyn Effects) {
         if !leased || !self.cx.layout.serves() {
-            // We look at this key again when the node may answer.
+            // We revisit this key when the node may answer.
             if !self.own.waiting.is_empty() {
                 self.own.list_as_lagging(self.cx.tick);
             }
@@ -162,8 +164,8 @@ impl Owner<'_> {
         }
     }
 
-    /// Drops the reply just computed if there is no room for it. Its client hears that the outcome is unknown. If the
-    /// client gave an id, the server remembers the reply for its retry.
+    /// Load shedding: drops the latest reply if it exceeds the quota. Its client learns that the
+    /// outcome is unknown. If the client gave an id, the actor remembers the reply for a retry.
     fn shed(&mut self, out: &mut dyn Effects) {
         if !self.books.has_room(0)
             && let Some(handled) = self.own.waiting_mut().pop_back()
@@ -173,7 +175,7 @@ impl Owner<'_> {
         }
     }
 
-    /// Looks at a key that was taken off the list of those that lag, and lists it again if it still lags.
+    /// Revisits a key that was taken off the lagging list, and lists it again if it still lags.
     fn revisit(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
         self.send_replies(leased, out);
         if !self.own.listed.lags {
@@ -186,7 +188,8 @@ impl Owner<'_> {
             && self.own.waiting.is_empty()
             && self.own.keepers.iter().any(is_refused)
         {
-            // There may be many such keys, for a long time. Re-replication sends them again when there is room.
+            // There may be many such keys, for a long time. Repair retransmits them when there is
+            // room.
             self.own.leave_to_healing();
         } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
             self.own.replicate(self.cx.tick, out);
@@ -196,8 +199,8 @@ impl Owner<'_> {
     }
 }
 
-/// Makes this node the owner of `key`, and starts the server. The caller makes sure that this node is the home with authority, or has
-/// a grant of the home.
+/// Makes this node the owner of `key`, and starts the actor. The caller ensures that this node is
+/// the home with authority, or has a grant from the home.
 pub(super) fn take_key(
     cx: &Context,
     slots: &mut Slots,
@@ -219,8 +222,9 @@ pub(super) fn take_key(
     }
 }
 
-/// Goes through the keys that lag, and answers clients that only waited for the lease. With `put_by`, goes only through the keys that
-/// lag since that tick or before, and sends their states again if the last Put is as old.
+/// Revisits the lagging keys, and answers the clients that only waited for the lease. With
+/// `put_by`, visits only the keys that have lagged since that tick or earlier, and retransmits each
+/// state whose last Put is that old.
 pub(super) fn revisit_lagging(
     cx: &Context,
     slots: &mut Slots,
@@ -245,7 +249,8 @@ pub(super) fn revisit_lagging(
     }
 }
 
-/// Whether a read of that version may be answered although keepers that refuse copies lack it.
+/// Whether a read of this version may be answered although some keepers, which refuse copies, lack
+/// the version.
 fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
     let having = own.keepers.iter().filter(|(_, acked)| *acked >= Some(ver));
     let is_reported = || {
@@ -257,7 +262,8 @@ fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
         && (own.is_unsettled() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
 }
 
-/// The version from which a server may answer reads by itself: the latest one, if all keepers have it and no reply waits for them.
+/// The version from which an actor may answer reads by itself: the latest one, if all keepers have
+/// it and no reply waits for them.
 pub(super) fn settled_at(cx: &Context, own: &Own) -> Option<u64> {
     let settled = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
     (settled && cx.layout.serves()).then_some(own.ver)

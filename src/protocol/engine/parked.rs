@@ -1,5 +1,5 @@
-//! A message of a later epoch waits until its view is installed. A part drops the messages beyond its limits, and their senders send
-//! them again.
+//! Buffers each message of a later epoch until its view is installed. A shard drops the messages
+//! beyond its limits, and their senders retransmit them.
 //!
 //! Rule: **Parked messages** (views).
 //!
@@ -11,7 +11,8 @@ use crate::protocol::types::{Epoch, NodeId};
 /// The most messages that wait for their view.
 const PARKED_MAX: usize = 4_096;
 
-/// These messages may use one in so many of the bytes that may wait in a part, so that they keep no request out.
+/// Parked messages may use `1 / SHARE` of the shard's byte quota, so that they cannot crowd out
+/// requests.
 const SHARE: usize = 4;
 
 /// The messages that wait for their view, each with its sender and its epoch.
@@ -31,7 +32,8 @@ impl Parked {
         }
     }
 
-    /// Takes a share of the bytes that may wait in the part, even while no message is parked. Returns the bytes that are left.
+    /// Reserves a share of the shard's byte quota, even while no message is parked. Returns the
+    /// remainder.
     pub(super) fn take_share_of(&mut self, bytes: usize) -> usize {
         self.bytes_max = bytes / SHARE;
         bytes - self.bytes_max
@@ -54,7 +56,7 @@ impl Parked {
         }
     }
 
-    /// Takes out all messages.
+    /// Removes and returns all messages.
     pub(super) fn take(&mut self) -> Vec<(NodeId, Epoch, Msg)> {
         self.bytes = 0;
         std::mem::take(&mut self.messages)

@@ -1,11 +1,14 @@
-//! Of a large state, an owner sends its keeper only what has changed: a *patch* for the version that the keeper has.
+//! Delta replication. For a large state, an owner sends its keeper only the changes: a *patch*
+//! against the version that the keeper has.
 //!
-//! A keeper that has another version does not keep the copy, and says so like for any other copy. The owner then sends the whole
-//! state. A hash of the new state goes with the patch, so that a keeper never has anything else than its owner.
+//! A keeper that has another version does not keep the copy, and reports that as for any other
+//! copy. The owner then sends the whole state. The patch carries a hash of the new state, so a
+//! keeper never diverges from its owner.
 //!
 //! Rule: **Patches** (frames).
 //!
-//! [`Patches`] owns the size from which a state is large. It reads one slot, and notes in the [`Bases`] of a peer what was sent.
+//! [`Patches`] owns the size threshold for a large state. It reads one slot, and records the sent
+//! versions in the [`Bases`] of a peer.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,7 +18,7 @@ use super::store::bases::Bases;
 use crate::protocol::delta::Delta;
 use crate::protocol::types::{Key, NodeId};
 
-/// From so many bytes on, a state is large.
+/// The threshold for delta replication: a state of this size or more is large.
 pub(super) const LARGE_BYTES: usize = 16 * 1024;
 
 /// Makes the patches of large states.
@@ -29,8 +32,8 @@ impl Patches {
         Self { large_bytes }
     }
 
-    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent. `own` looks up the
-    /// slot, which only a large state needs.
+    /// The delta between this copy and the version that the peer has. None if the whole state
+    /// should be sent. `own` looks up the slot, which only a large state needs.
     pub(super) fn make<'a>(
         &self,
         key: &Key,
@@ -49,7 +52,7 @@ impl Patches {
             return None;
         }
         let own = own()?;
-        // The server may have been at rest since, and the peer has a later version then.
+        // The actor may have been passivated since, and then the peer has a later version.
         let acked = own.keepers.iter().find(|(id, _)| id == peer)?.1;
         let old = bases.acked(key, gen_);
         bases.send(key, (gen_, ver), own.data.clone());
@@ -67,7 +70,7 @@ impl Patches {
 }
 
 impl Patch {
-    /// The new state, if the record has the version that the patch is for.
+    /// The new state, if the record has the base version of the patch.
     pub(super) fn apply_to(&self, rec: &Rec) -> Option<Vec<u8>> {
         if (rec.gen_, rec.ver) != (self.gen_, self.base) {
             return None;
@@ -75,7 +78,7 @@ impl Patch {
         self.apply(&rec.data)
     }
 
-    /// The new state, if `old` is the right one.
+    /// The new state, if `old` is the right base.
     fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
         let new = self.delta.apply(old)?;
         (xxh3_64(&new) == self.hash).then_some(new)
@@ -90,7 +93,7 @@ mod tests {
     use super::super::super::types::{Epoch, Kind, RequestId};
     use super::*;
 
-    /// A busy server has 140 KB of them.
+    /// A busy actor has 140 KB of old client ids.
     #[test]
     fn the_old_ids_of_clients_are_not_sent_with_each_call() {
         const CALLS: usize = 4_000;

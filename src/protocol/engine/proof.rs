@@ -1,12 +1,15 @@
 //! Decides which keys are served during an [outage](crate::protocol::outage). A key is served only if the members can prove that they
 //! have its latest version, or that it never existed. Any other key is *unavailable*: nobody becomes its owner, so `init` does not run.
 //!
-//! A copy alone proves nothing. A passivated actor has records on the first `backups + 1` members. If another node activates it, the last
-//! of these is no keeper and keeps its outdated record. There are three proofs:
+//! A copy alone proves nothing. A passivated actor has records on the first `backups + 1` members.
+//! If another node activates it, the last of these members is not a keeper, and keeps its outdated
+//! record. There are three proofs:
 //!
-//! - *A witness is left.* In each view, an acknowledged version is on each of the first `backups` members of the ranking, as owner or
-//!   keeper. No member drops a copy before a barrier is complete. So the members have the latest version if one of those is left for
-//!   each view since the last complete barrier. If they have no copy then, the key does not exist.
+//! - *A witness is left.* In each view, an acknowledged version is on each of the first `backups`
+//!   members of the ranking, as owner or keeper. These are the witnesses. No member drops a copy
+//!   before a barrier is complete. So the members have the latest version if one witness is left
+//!   for each view since the last complete barrier. If they then have no copy, the key does not
+//!   exist.
 //! - *The owner is left.* An owner has the latest version. When it installs the outage, it gives up each key without a witness, and keeps
 //!   it as a record of the new generation.
 //! - *The record has a generation from the outage.* Only the other two proofs make such a record. So a proof outlasts passivation,
@@ -14,7 +17,7 @@
 //!
 //! Invariant: nobody writes an unavailable key. So the returning stores can be merged by generation and version, and no write is lost.
 //!
-//! Rule: **Proof** (disks).
+//! Rule: **Proof** (durability).
 //!
 //! [`Proof`] is a function of the installed view.
 
@@ -24,19 +27,19 @@ use crate::protocol::placement::Placement;
 use crate::protocol::types::{Epoch, Key, Kind};
 use crate::protocol::view::View;
 
-/// The open outages of a view, ready for questions about keys.
+/// The open outages of a view, prepared for lookups by key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Proof {
     /// Each outage, with the placement and the backups of each of its rankings.
     outages: Vec<(Outage, Vec<(Placement, usize)>)>,
-    /// The actor types that no disk can bring back. Their keys never wait.
+    /// The actor types that no disk can restore. Their keys never wait.
     off_disk: Vec<Kind>,
     /// Only a planted defect sets this.
     trusts_any_copy: bool,
 }
 
 impl Proof {
-    /// The proofs that `view` asks for.
+    /// The proofs that `view` requires.
     pub fn of(view: &View, planted: Planted) -> Self {
         if view.outages().is_empty() || planted.has(Defect::OutageIgnored) {
             return Self::default();

@@ -1,54 +1,63 @@
-//! Servers at rest. If a server gets no request for long, it ends, and a record without an owner stays on each of the first
-//! `backups + 1` nodes of its ranking. The next request, on any node, claims the server from there.
+//! Passivation of idle actors. An actor that gets no request for a long time is stopped, and an
+//! ownerless record stays on each of the first `backups + 1` nodes of its ranking. The next
+//! request, on any node, claims the key and activates the actor from that record.
 //!
 //! ```text
 //!   owner                 home             the others of the first b + 1
-//!     │ ends the server, becomes a record without an owner, version + 1
+//!     │ stops the actor, keeps an ownerless record with version + 1
 //!     │── Hold ────────────▶│                        │
 //!     │── Hold ─────────────┼───────────────────────▶│
 //!     │◀─ HoldAck ──────────┴────────────────────────┤
 //!     │ drops its record if it is not one of them
 //! ```
 //!
-//! So two nodes can own one key in one epoch, one after the other, and messages of the first may still be under way when the
-//! second owns it. Why this is safe:
+//! So two nodes can own one key in one epoch, one after the other, and messages of the first owner
+//! may still be in flight when the second owns the key. Why this is safe:
 //!
-//! - *Nothing is lost.* The owner puts the server to rest when the keepers have its version and it owes no answer. It keeps its
-//!   record until all others of the first `b + 1` have acknowledged the Hold, so at any time `b + 1` nodes have the state. The
-//!   keepers are always among these nodes, so no other record can be left over.
-//! - *The home knows the owner.* Until the Hold arrives, the home names the old owner, and claimants forward their requests to
-//!   it. The old owner no longer owns the key, so it claims the key like any other node. The home ignores this claim. Both the
-//!   claim and the Hold are sent again. Only when the Hold has arrived does the home grant the key again, and then it names the
-//!   new owner until the server goes to rest. So at any time the owner is the node that the home names. If a new view comes in
-//!   between, its barrier passes the record on like any other without an owner.
-//! - *Versions tell the order.* The record at rest has the version after the last that the owner put, and the next owner begins
-//!   with it. So late messages of the old owner are older: its Puts change nothing and are not acknowledged, its Holds change
-//!   nothing, and acknowledgements for it count for no version of the next owner.
-//! - *An old grant is void.* The old owner may have dropped its record, so it has nothing to compare a late grant with, and a
-//!   memory of every server that ever rested would grow for ever. Instead a part counts how many servers it has put to rest. A
-//!   claim carries this count from when the node began to want the key, and the grant repeats it. If requests wait for the key,
-//!   a grant is valid if its claim is not older than the first of them: requests do not wait where the server lives, so it has
-//!   not gone to rest since. If none waits, no server may have gone to rest here since the claim. After a void grant, the node
-//!   claims again.
-//! - *Late `OwnerIs` messages* send requests to a node that may not own the key. This node claims the key, or forwards the
-//!   requests. Each such message does that once, so requests do not go in circles for long, and ids keep the server from
-//!   handling them twice.
+//! - *Nothing is lost.* The owner passivates the actor when the keepers have its version and it
+//!   owes no answer. It keeps its record until all others of the first `b + 1` have acknowledged
+//!   the Hold, so at any time `b + 1` nodes have the state. The keepers are always among these
+//!   nodes, so no other record can be left over.
+//! - *The home knows the owner.* Until the Hold arrives, the home names the old owner, and
+//!   claimants forward their requests there. The old owner no longer owns the key, so it claims the
+//!   key like any other node. The home ignores this claim. Both the claim and the Hold are
+//!   retransmitted. The home grants the key again only after the Hold has arrived, and then names
+//!   the new owner until the next passivation. So at any time the owner is the node that the home
+//!   names. If the view changes in between, its barrier passes the record on like any other
+//!   ownerless record.
+//! - *Versions order the owners.* The passivated record has the version after the last one that the
+//!   owner put, and the next owner starts with that version. So late messages of the old owner are
+//!   older: its Puts change nothing and are not acknowledged, its Holds change nothing, and
+//!   acknowledgements meant for it count for no version of the next owner.
+//! - *An old grant is void.* The old owner may have dropped its record, so it has nothing to
+//!   compare a late grant with, and a list of all passivated actors would grow without bound.
+//!   Instead a shard counts its passivations, as a fencing token. A claim carries the count from
+//!   when the first request began to wait for the key, and the grant repeats it. If requests wait
+//!   for the key, a grant is valid if its claim is not older than the first of them: requests do
+//!   not wait on the node that owns their key, so the actor has not been passivated here since. If
+//!   no request waits, the grant is valid only if this shard has passivated no actor since the
+//!   claim. After a void grant, the node claims again.
+//! - *Late `OwnerIs` messages* send requests to a node that may not own the key. That node claims
+//!   the key, and then runs or redirects the requests. Each such message has this effect once, so
+//!   no forwarding loop lasts long, and ids keep the actor from handling a request twice.
 //!
-//! A server goes to rest only when the barrier is complete. Then every member is in this epoch and has said *done*, no copy
-//! of an earlier epoch is under way, and `healing` is free for the Holds. A leaving node puts no server to rest: the barrier
-//! hands over what it owns anyway.
+//! An actor is passivated only when the barrier is complete. Then every member is in this epoch and
+//! has sent `Done`, no copy of an earlier epoch is in flight, and `healing` is free for the Holds.
+//! A leaving node passivates no actor: the barrier hands over its keys anyway.
 //!
-//! There is one exception, since a degraded cluster completes no barrier and must still free memory. A home that is short of memory
-//! passivates its own actors at any time. Nobody else grants their keys or asks about them, and the home keeps the record. Until it is
-//! done, it does not even wait for the keepers: its barrier then waits for the Holds, as it would have waited for the Puts.
+//! There is one exception, since a degraded cluster completes no barrier and must still free
+//! memory. A home that is short of memory passivates its own actors at any time. No other node
+//! grants or recovers their keys, and the home keeps the record. Until the home has sent `Done`, it
+//! does not even wait for the keepers: its barrier then waits for the Holds, as it would have
+//! waited for the Puts.
 //!
 //! An actor stays active while a holder that is not its keeper refuses copies. That member may be a keeper of the next owner, which
 //! could then answer no call.
 //!
-//! Rule: **Rest** (rest).
+//! Rule: **Passivation** (passivation).
 //!
-//! [`Rests`] owns the count of the servers that were put to rest here. It turns the slot of an idle server into a record, and reads
-//! the context, the leave and the wanted requests.
+//! [`Rests`] owns the shard's count of passivations. It turns the slot of an idle actor into a
+//! record, and reads the context, the leave state and the unrouted requests.
 
 use super::context::Context;
 use super::effect::{Effect, Effects};
@@ -58,10 +67,11 @@ use super::wanted::Wanted;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// How many servers of a part may have copies at rest under way. Further ones stay awake for now.
+/// The most concurrent passivations of a shard, whose Holds are not yet acknowledged. Further
+/// actors stay active for now.
 const RESTING_MAX: usize = 1_024;
 
-/// Counts the servers that were put to rest here.
+/// Counts the passivations of this shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Rests {
     count: u64,
@@ -100,24 +110,25 @@ impl Rests {
         }
     }
 
-    /// Whether a grant of `key` answers a claim that this node made after it last put the server to rest. `rests` is the number
-    /// in the claim.
+    /// Whether a grant of `key` answers a claim that this node made after it last passivated the
+    /// actor. `rests` is the count in the claim.
     pub(super) fn allow_grant(&self, cx: &Context, wanted: &Wanted, key: &Key, rests: u64) -> bool {
         rests >= wanted.rests(key).unwrap_or(self.count) || cx.planted.has(Defect::GrantBeforeRest)
     }
 }
 
-/// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
+/// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its state.
 pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, gen_: Epoch) -> bool {
     let (layout, barrier) = (&cx.layout, &cx.barrier);
     let is_pressed = !barrier.is_complete() && cx.room.short.contains(layout.me());
     let is_in_time = barrier.is_complete() || is_pressed && layout.is_home(key);
-    // Then the barrier waits for the record as it waits for the owner.
+    // In that case the barrier waits for the record, as it would wait for the owned key.
     let may_lag = is_pressed && !barrier.is_done_sent();
     if !is_in_time || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX && !may_lag {
         return false;
     }
-    // Of the fields that are read here, a sweep changes only the keepers. They count only when the sweep has ended.
+    // Of the fields that are read here, a sweep changes only the keepers. The keepers matter only
+    // after the sweep has ended.
     let own = slots.unswept().get(key).and_then(Slot::as_own);
     let is_refused = |own: &Own| {
         let is_new = |id: &&NodeId| *id != layout.me() && own.keeper_ids().all(|it| it != *id);

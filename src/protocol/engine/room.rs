@@ -1,4 +1,5 @@
-//! The rules of a shard for members that run out of memory. `protocol/memory.rs` decides which members those are.
+//! Memory pressure: the rules of a shard for members that run out of memory. `protocol/memory.rs`
+//! decides which members those are.
 //!
 //! Rule: **Full members** (memory).
 //!
@@ -7,14 +8,16 @@
 //! - *A home refuses a new key* if a member that would store it is full, and leaves no record behind.
 //! - *A member that is short of memory activates only the keys whose first host it is.* That member has the record already.
 //! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies.
-//! - *A version that a client has read never vanishes silently.* It needs so many copies that their loss, together with the members that
-//!   are lost already, would be reported as a possible loss. The members forget a loss only when a barrier is complete, and the owner is
-//!   not done before its keepers have the version that was read.
-//! - *All other replies wait for all keepers:* those to a write and to its retry, and that to a read if nobody is lost, or if the owner has
-//!   got the key after it was done.
+//! - *A version that a client has read never vanishes silently.* It needs so many copies that their
+//!   loss, together with the members that are already lost, would be reported as a possible loss.
+//!   The members forget a loss only when a barrier is complete, and the owner does not send `Done`
+//!   before its keepers have the version that was read.
+//! - *All other replies wait for all keepers:* the replies to a write and to its retry, and the
+//!   reply to a read if no member is lost, or if the owner got the key after it had sent `Done`.
 //! - *A full member drops its surplus records before the barrier*, or a new member would not help: see `slots/sweep.rs`.
 //!
-//! [`Room`] is the driver's latest word. [`Lost`] owns the members that were lost since this node was last done.
+//! [`Room`] is the driver's latest memory status. [`Lost`] owns the members that were lost since
+//! this node last sent `Done`.
 
 use super::layout::Layout;
 use crate::protocol::site::{self, Site};
@@ -28,16 +31,18 @@ pub struct Room {
     pub short: Vec<NodeId>,
     /// The members on which no state may grow.
     pub full: Vec<NodeId>,
-    /// The members that take no copy of a key that is new to them.
+    /// The members that accept no copy of a key that is new to them.
     pub refusing: Vec<NodeId>,
-    /// How many more bytes the copies of keys that are new here may take. The last one may exceed that.
+    /// How many more bytes the copies of keys that are new here may take. The last accepted copy
+    /// may exceed this amount.
     pub for_copies: Option<usize>,
-    /// The same for later versions of the records that are here, for tombstones, and for the reports of an inquiry.
+    /// The same for later versions of local records, for tombstones, and for the reports of a key
+    /// recovery.
     pub for_updates: Option<usize>,
 }
 
 impl Room {
-    /// Turns both amounts into limits for the bytes of a shard that has `bytes` now.
+    /// Converts both remaining amounts into absolute limits, for a shard that uses `bytes` now.
     pub(super) fn above(mut self, bytes: usize) -> Self {
         let limit = |room: usize| bytes.saturating_add(room);
         (self.for_copies, self.for_updates) =
@@ -45,7 +50,8 @@ impl Room {
         self
     }
 
-    /// Whether a shard with `bytes` takes one more copy. Only valid [`above`](Self::above) its bytes.
+    /// Whether a shard that uses `bytes` accepts one more copy. Only valid for a result of
+    /// [`above`](Self::above).
     pub(super) fn takes(&self, me: &NodeId, bytes: usize, is_new_key: bool) -> bool {
         match is_new_key {
             true => self.for_copies.is_none_or(|max| bytes < max) && !self.refusing.contains(me),
@@ -59,16 +65,18 @@ impl Room {
     }
 }
 
-/// The members that were lost since this node last said that its copies are in place.
+/// The members that were lost since this node last sent `Done`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Lost {
     members: Vec<(NodeId, Option<Site>)>,
-    /// The leavers that may have handed over. Any other one is lost when it goes, since no barrier is complete without this node.
+    /// The leavers that may have handed over their keys. Any other leaver counts as lost when it
+    /// goes, since no barrier completes without this node.
     may_have_left: Vec<NodeId>,
 }
 
 impl Lost {
-    /// Notes the losses between two views, as `members/copies.rs` does. `is_restored`: whether `view` goes on from the disks.
+    /// Records the losses between two views, as `members/copies.rs` does. `is_restored`: whether
+    /// `view` resumes from the disks.
     pub(super) fn install(&mut self, before: &View, view: &View, is_restored: bool) {
         if let Some(restored) = view.restored().filter(|_| is_restored) {
             self.restart(view);

@@ -1,16 +1,18 @@
-//! Brings a request to the owner of its key. If this node does not know the owner, the request waits, and the node claims the key.
+//! Routes a request to the owner of its key. If this node does not know the owner, the request
+//! waits, and the node claims the key.
 //!
 //! ```text
 //!   request ──▶ a hint, or our own directory, names the owner ──────────────▶ forwarded
 //!          └──▶ waits ── Claim ──▶ home ──┬── OwnerIs ──────────────────────▶ forwarded
-//!                                         ├── Grant: this node is the owner ─▶ to the server
+//!                                         ├── Grant: this node is the owner ─▶ to the actor
 //!                                         └── Full, Unavailable ────────────▶ refused
 //! ```
 //!
 //! Rule: **Claim** (directory).
 //!
-//! The state of the rule is the [`Wanted`] requests. [`Router`] moves them to a server or to the forwards, or ends them in the books.
-//! If this node is the home, the router calls the directory in place of a message.
+//! The state of the rule is the [`Wanted`] requests. [`Router`] passes them to an actor or to
+//! [`Forwards`], or ends them in [`Books`]. If this node is the home, the router calls the
+//! directory instead of sending a message.
 
 use super::books::{Books, Pending};
 use super::context::Context;
@@ -30,7 +32,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// The wanted requests, with all that they may touch on their way.
+/// The routing rule, with everything that it may touch.
 pub(super) struct Router<'a> {
     pub(super) cx: &'a Context,
     pub(super) wanted: &'a mut Wanted,
@@ -72,7 +74,7 @@ impl Router<'_> {
             .pass_on(self.cx, self.books, key, to, pending, out);
     }
 
-    /// Lets a request wait until we know the owner, or are the owner.
+    /// Queues a request until we know the owner, or are the owner.
     pub(super) fn wait(&mut self, key: Swept<'_>, pending: Pending, out: &mut dyn Effects) {
         let may_go = self.may_go(&key, &pending);
         self.wanted.push(&key, pending, self.rests.count());
@@ -81,7 +83,7 @@ impl Router<'_> {
         }
     }
 
-    /// Takes a request of a client of this node back in. `hint`: the node that was to handle it.
+    /// Routes the request of a local client again. `hint`: the node that was to handle it.
     pub(super) fn retry(
         &mut self,
         key: &Key,
@@ -103,7 +105,7 @@ impl Router<'_> {
         }
     }
 
-    /// Claims the wanted keys again whose last claim is at least `age` ticks old.
+    /// Retransmits the claims that are at least `age` ticks old.
     pub(super) fn claim_again(&mut self, age: u64, out: &mut dyn Effects) {
         for key in self.wanted.due(self.cx.tick, age) {
             let key = self.slots.touch(self.cx, &key, out);
@@ -127,7 +129,7 @@ impl Router<'_> {
         }
     }
 
-    /// Takes the grant of the home, which makes this node the owner.
+    /// Handles a grant from the home, which makes this node the owner.
     pub(super) fn granted(
         &mut self,
         key: Swept<'_>,
@@ -146,7 +148,8 @@ impl Router<'_> {
         }
     }
 
-    /// Has the home reserve a key that was just passivated for the member `to`, and sends the deferred requests on their way.
+    /// Asks the home to reserve a key that was just passivated for the member `to`, and routes the
+    /// deferred requests.
     pub(super) fn follow_move(&mut self, key: Swept<'_>, to: NodeId, out: &mut dyn Effects) {
         let (cx, key_again) = (self.cx, key.to_key());
         if !cx.planted.has(Defect::MoveKeepsClaims) {
@@ -163,7 +166,7 @@ impl Router<'_> {
         }
     }
 
-    /// Gives actors their deferred requests, since they do not move.
+    /// Passes the deferred requests to their actors, whose moves are cancelled.
     pub(super) fn resume(&mut self, keys: &[Key], out: &mut dyn Effects) {
         for key in keys {
             let key = self.slots.touch(self.cx, key, out);
@@ -171,7 +174,8 @@ impl Router<'_> {
         }
     }
 
-    /// Notes that `from` has a record of ours. A home ignores the claims of a former owner until it has the record, so we claim again.
+    /// Records that `from` has acknowledged our Hold. A home ignores the claims of a former owner
+    /// until it has the record, so we claim again.
     pub(super) fn hold_ack(
         &mut self,
         from: &NodeId,
@@ -197,8 +201,9 @@ impl Router<'_> {
         }
     }
 
-    /// Passes the report of a member to the inquiry. If the inquiry has a result, the claims of peers go first, then our requests.
-    /// Returns whether the reports give this home authority. The caller then ends the inquiry.
+    /// Passes a member's report to the key recovery. If the recovery has a result, the claims of
+    /// peers are served before our own requests. Returns whether the reports give this home
+    /// authority. The caller then ends the recovery.
     #[must_use]
     pub(super) fn reported(
         &mut self,
@@ -226,8 +231,9 @@ impl Router<'_> {
     /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
     fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         let (cx, layout) = (self.cx, &self.cx.layout);
-        // A leaving node may own the key and still have requests of peers that wait for it. It must not claim the key: the home
-        // may not know its owner yet, and would grant the key again, with a later generation than that of the owner's copies.
+        // A leaving node may own the key and still have requests of peers that wait for it. It must
+        // not claim the key: the home may not know the owner yet, and would grant the key again,
+        // with a later generation than that of the owner's copies.
         if !layout.serves() || self.slots.is_owned(key) {
             return;
         }
@@ -253,7 +259,7 @@ impl Router<'_> {
         }
     }
 
-    /// Makes this node the owner of `key`, and passes the requests that waited for that to the server.
+    /// Makes this node the owner of `key`, and passes the waiting requests to the actor.
     fn own(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64, data: Blob, out: &mut dyn Effects) {
         owner::take_key(self.cx, self.slots, key, gen_, ver, data, out);
         self.run_waiting(key, out);
@@ -275,7 +281,7 @@ impl Router<'_> {
         }
     }
 
-    /// Whether nothing holds a request back. It must not overtake those that wait.
+    /// Whether a request may be routed now. It must not overtake the waiting requests for its key.
     fn may_go(&self, key: &Key, pending: &Pending) -> bool {
         self.wanted.count(key) == 0 && !self.leave.defers(pending) && !self.moves.is_draining(key)
     }

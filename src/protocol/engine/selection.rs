@@ -1,4 +1,4 @@
-//! Which keys a client wants listed, and the answer. `census.rs` makes the list.
+//! The filter and the result pages of a key scan. `census.rs` runs the scan.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,19 +6,19 @@ use crate::protocol::blob::Blob;
 use crate::protocol::growing::is_default;
 use crate::protocol::types::{Epoch, Key};
 
-/// The most bytes of backups in the page of one member, unless it has a single backup.
+/// The most bytes of backups in the page of one member, unless the page has a single backup.
 const BACKUPS_BYTES_MAX: usize = 1024 * 1024;
 
-/// Which keys of a server type a client wants. By default all.
+/// Which keys of an actor type a client wants. The default selects all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Selection {
-    /// Their names begin with this.
+    /// Selects the names that start with this prefix.
     pub prefix: String,
-    /// Their names are greater than this.
+    /// Selects the names that are greater than this one.
     pub after: String,
-    /// Only so many are listed, those with the least names. All are counted.
+    /// Lists only this many keys, those with the smallest names. All selected keys are counted.
     pub most: Option<u64>,
-    /// The client wants the backups of all servers, of any type, in place of keys.
+    /// Whether the client wants the backups of all actors, of any type, instead of keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: bool,
 }
@@ -36,27 +36,28 @@ pub struct Page {
     /// The backups of the range. None if they are not wanted, or if a member's release does not send them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Option<Vec<ListedBackup>>,
-    /// Whether keys may be left out because they are unavailable. The node that lists knows this from the view, so it is not sent.
+    /// Whether unavailable keys may have been omitted. The scanning node knows this from the view,
+    /// so it is not sent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_incomplete: bool,
 }
 
-/// What the home of a key has of its server.
+/// The backup of an actor, as the home of its key has it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ListedBackup {
-    /// The server.
+    /// The key of the actor.
     pub key: Key,
     /// The generation of the backup.
     pub gen_: Epoch,
     /// Its version.
     pub ver: u64,
-    /// The encoded [`Snapshot`](crate::protocol::snapshot::Snapshot).
+    /// The serialized [`Snapshot`](crate::protocol::snapshot::Snapshot).
     pub data: Blob,
 }
 
 impl Page {
-    /// The page with the backups of a range that ends before `to`, or of its beginning if they are large. `all` has each key with its
-    /// generation, version and backup.
+    /// The page with the backups of a range that ends before `to`. Large backups shorten the range.
+    /// `all` has each key with its generation, version and backup.
     pub(super) fn of_backups(mut to: u64, mut all: Vec<(Key, Epoch, u64, &[u8])>) -> Self {
         all.sort_unstable_by_key(|(key, ..)| key.hash());
         let (mut backups, mut bytes) = (Vec::<ListedBackup>::new(), 0);
@@ -98,7 +99,7 @@ impl Page {
 }
 
 impl Selection {
-    /// The backups of all servers.
+    /// Selects the backups of all actors.
     pub fn backups() -> Self {
         Self {
             backups: true,
@@ -124,7 +125,7 @@ impl Selection {
         )
     }
 
-    /// One page of two that have no key in common.
+    /// Merges two pages that have no key in common.
     pub(crate) fn join(&self, one: Page, other: Page) -> Page {
         let mut keys = other.keys;
         keys.extend(one.keys);

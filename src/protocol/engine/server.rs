@@ -1,9 +1,10 @@
-//! An owner passes requests to its server in order, and keeps each of them until the server has handled it. If the server ends, its
-//! successor starts from the latest state, and gets the requests that are left.
+//! Starts and restarts actors. An owner passes requests to its actor in order, and keeps each
+//! request until the actor has handled it. If the actor exits, its successor starts from the latest
+//! state, and gets the remaining requests.
 //!
 //! Rule: **Restart** (owner).
 //!
-//! The rule touches only the slot that it is given: whether the server is up, and the requests for the server.
+//! The rule touches only the slot that it is given: the status of the actor, and its request queue.
 
 use super::books::Pending;
 use super::effect::{Effect, Effects};
@@ -11,7 +12,7 @@ use super::slots::{Owned, Server};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::{Defect, Planted};
 
-/// Starts the server from the state that its keepers have or are being sent.
+/// Starts the actor from the state that its keepers have or are being sent.
 pub(super) fn start(own: &mut Owned<'_>, out: &mut dyn Effects) {
     own.set_server(Server::Up);
     out.push(Effect::Start {
@@ -21,7 +22,7 @@ pub(super) fn start(own: &mut Owned<'_>, out: &mut dyn Effects) {
     });
 }
 
-/// Queues a request for the server, and starts the server if it is down.
+/// Queues a request for the actor, and starts the actor if it is down.
 pub(super) fn run(own: &mut Owned<'_>, pending: Pending, planted: Planted, out: &mut dyn Effects) {
     if own.server == Server::Down {
         start(own, out);
@@ -32,7 +33,7 @@ pub(super) fn run(own: &mut Owned<'_>, pending: Pending, planted: Planted, out: 
     own.running_mut().push_back(pending);
 }
 
-/// Notes that the server ended. With `again`, its supervisor restarts it later.
+/// Records that the actor has exited. With `again`, its supervisor restarts it later.
 pub(super) fn exited(own: &mut Owned<'_>, again: bool, planted: Planted, out: &mut dyn Effects) {
     if again {
         return own.set_server(Server::Restarting);
@@ -43,7 +44,7 @@ pub(super) fn exited(own: &mut Owned<'_>, again: bool, planted: Planted, out: &m
     }
 }
 
-/// Starts the successor of a server that has ended, and passes it the requests that were not handled.
+/// Starts the successor of an actor that has exited, and passes it the unhandled requests.
 pub(super) fn restart(own: &mut Owned<'_>, planted: Planted, out: &mut dyn Effects) {
     if own.server == Server::Up {
         return;
@@ -54,7 +55,8 @@ pub(super) fn restart(own: &mut Owned<'_>, planted: Planted, out: &mut dyn Effec
     }
 }
 
-/// Takes out the request of a client that gave up, unless the server is up and may work on it.
+/// Removes a request that its client has cancelled, unless the actor is up and may be working on
+/// it.
 pub(super) fn withdraw(own: &mut Owned<'_>, token: u64) -> Option<Pending> {
     if own.server == Server::Up {
         return None;
@@ -63,7 +65,7 @@ pub(super) fn withdraw(own: &mut Owned<'_>, token: u64) -> Option<Pending> {
     own.running_mut().remove(at)
 }
 
-/// Passes a request to the server, with the id by which the server recognises a retry.
+/// Passes a request to the actor, with the id by which the actor deduplicates retries.
 fn pass(own: &Owned<'_>, pending: &Pending, planted: Planted, out: &mut dyn Effects) {
     let mut request = pending.request().clone();
     if planted.has(Defect::NoDedup) {

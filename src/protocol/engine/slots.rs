@@ -1,16 +1,17 @@
-//! The slots of a part, one for each key, with the copies that they lack. [`Slots`] is the only way to them.
+//! The in-memory state of a shard: one slot for each key, and the tracking of missing copies. All
+//! access goes through [`Slots`].
 //!
 //! ```text
 //!   touch(key) ──▶ Swept ──▶ get, owned, stored, insert, remove        for the rules outside
 //!   ─────────────────────────────────────────────────────────────
-//!   sweep (when a slot meets a new view) ──▶ fit (what the view does to it)
-//!   healing (sends missing copies)    blanks (drops what deleted servers leave)
-//!   stock (what the disk brings back)         retained (what an outage takes back)
-//!   inventory (the table, and all counts)     changes (what the disk lacks)
+//!   sweep (when a slot meets a new view) ──▶ reconcile (what the view does to the slot)
+//!   repair (sends missing copies)            tombstones (drops those of deleted actors)
+//!   recovered (records read from disk)       retained (dropped records that an outage needs)
+//!   inventory (the table, and all counts)    dirty records (what the next checkpoint writes)
 //! ```
 //!
-//! After an install, a slot may still be that of the old view. So a rule names a slot by a [`Swept`] key, and only [`Slots::touch`]
-//! makes one.
+//! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
+//! key, and only [`Slots::touch`] creates one.
 
 mod blanks;
 mod changes;
@@ -47,19 +48,20 @@ pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
 pub use stock::Stock;
 
-/// By so many bytes a record may always grow. A forwarded call adds its reply to the dedup window, also if its state does not grow.
+/// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
+/// window, even if the state does not grow.
 const WINDOW_GROWTH_MAX: usize = 256;
 
-/// How many slots of each kind a part has, blanks aside.
+/// How many slots of each role a shard has, not counting tombstones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Holdings {
-    /// The keys that it owns.
+    /// The keys that the shard owns.
     pub owned: usize,
-    /// The records that it keeps for their owners.
+    /// The records that the shard keeps for their owners.
     pub kept: usize,
-    /// The other records. Mostly these are of servers at rest.
+    /// The other records, mostly those of passivated actors.
     pub loose: usize,
-    /// How many of all these are known to lack copies.
+    /// How many of all these slots are known to lack copies.
     pub unsettled: usize,
 }
 
@@ -70,7 +72,8 @@ impl Holdings {
     }
 }
 
-/// A key whose slot, if there is one, fits the installed view. It is a borrow, so no rule can keep it for a later step.
+/// A key whose slot, if there is one, is reconciled with the installed view. It is a borrow, so no
+/// rule can keep it for a later step.
 #[derive(Clone, Copy)]
 pub(super) struct Swept<'a>(&'a Key);
 
@@ -107,20 +110,20 @@ impl SweptRef<'_> {
     }
 }
 
-/// The slots of a part.
+/// The slots of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Slots {
     inventory: Inventory,
     sweep: Sweep,
     healing: Healing,
     blanks: Blanks,
-    /// How many keys this part may have, owned or copied, before it refuses new servers.
+    /// How many keys this shard may have, owned or copied, before it refuses new actors.
     max: usize,
 }
 
-/// One key at a time.
+/// Operations on one key.
 impl Slots {
-    /// Adapts the slot of `key` to the installed view, if the sweep has not done so.
+    /// Reconciles the slot of `key` with the installed view, if the sweep has not done so.
     pub(super) fn touch<'k>(
         &mut self,
         cx: &Context,
@@ -177,17 +180,18 @@ impl Slots {
         self.inventory.remove(&key)
     }
 
-    /// Drops the blank of `key`, if it has this version.
+    /// Drops the tombstone of `key`, if it has this version.
     pub(super) fn erase(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64) {
         blanks::erase(&mut self.inventory, &key, gen_, ver);
     }
 
-    /// Sends the record of `key` to the nodes that lack it, now and until they acknowledge it.
+    /// Sends the record of `key` to the nodes that lack it, and retransmits it until they
+    /// acknowledge.
     pub(super) fn send_holds(&mut self, cx: &Context, key: Swept<'_>, out: &mut dyn Effects) {
         self.healer(cx).send_holds(&key, out);
     }
 
-    /// Notes that `from` has this version of the record of `key`.
+    /// Records that `from` has this version of the record of `key`.
     pub(super) fn hold_ack(
         &mut self,
         cx: &Context,
@@ -199,21 +203,24 @@ impl Slots {
         self.healer(cx).hold_ack(from, &key, gen_, ver);
     }
 
-    /// Notes that all copies of the record of `key` are in place.
+    /// Records that all copies of the record of `key` are in place.
     pub(super) fn settle_record(&mut self, cx: &Context, key: Swept<'_>) {
         self.healer(cx).settle_record(&key);
     }
 
-    /// Whether there is no room for a new server `key`. Only the home with authority asks: it knows whether the server exists.
+    /// Whether `key` is a new actor for which there is no room. Only the home with authority asks,
+    /// since it knows whether the actor exists.
     pub(super) fn is_full_for(&self, cx: &Context, key: Swept<'_>) -> bool {
-        // Blanks have a limit of the same size for themselves. Only those beyond it take room from servers.
+        // Tombstones have a separate limit of the same size. Only those beyond it take room from
+        // actors.
         let blanks = self.inventory.table().blanks().saturating_sub(self.max);
         let is_left_over = |slot: &Slot| slot.role() == Role::Blank;
         let is_full = self.servers() + blanks >= self.max || cx.room.is_full_for(&cx.layout, &key);
         is_full && self.get(key).is_none_or(is_left_over)
     }
 
-    /// Whether there is memory for this copy: see `room.rs`. One that takes hardly more than the slot does always fits.
+    /// Whether there is memory for this copy: see `room.rs`. A copy that is hardly larger than the
+    /// stored state always fits.
     #[inline]
     pub(super) fn has_room_for(
         &self,
@@ -249,12 +256,14 @@ impl Slots {
         healing::copy_for(cx, key, table.at(place)?, to)
     }
 
-    /// The encoded snapshot of a server. No view changes a snapshot, so the key need not be swept.
+    /// The serialized snapshot of an actor. A view change does not alter a snapshot, so the key
+    /// need not be swept.
     pub(super) fn snapshot(&self, key: &Key) -> Option<&[u8]> {
         self.inventory.table().get(key).map(Slot::data)
     }
 
-    /// Replaces the snapshot of an owned server by one that remembers more requests. False if the server has another version.
+    /// Replaces the snapshot of an owned actor by one with more requests in its dedup window.
+    /// Returns false if the actor has another version.
     pub(super) fn remember(&mut self, key: &Key, gen_: Epoch, ver: u64, data: Blob) -> bool {
         let own = self.inventory.owned(key);
         let own = own.filter(|own| (own.gen_, own.ver) == (gen_, ver));
@@ -262,9 +271,9 @@ impl Slots {
     }
 }
 
-/// The disk.
+/// Checkpoints and restore.
 impl Slots {
-    /// Remembers from now on what the disk lacks.
+    /// Starts to track dirty records.
     pub(super) fn follow_changes(&mut self) {
         self.inventory.follow_changes();
     }
@@ -273,39 +282,43 @@ impl Slots {
         self.inventory.changes().is_some()
     }
 
-    /// Begins a cut. `numbers` are its own, and that of the last cut whose dropped records may go.
+    /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
+    /// whose dropped records may be removed.
     pub(super) fn begin_cut(&mut self, numbers: (u64, u64), walk: Option<Walk>, off_disk: &[Kind]) {
         if let Some((changes, table)) = self.inventory.for_cut() {
             changes.begin(table, numbers, walk, off_disk);
         }
     }
 
-    /// Notes that no disk can bring back a copy from before this epoch. So the memory must not, either.
+    /// Records that no disk can restore a copy from before this epoch. The retained records must
+    /// not do so either.
     pub(super) fn note_purged(&mut self, epoch: Epoch) {
         if let Some(retained) = self.inventory.retained() {
             retained.purge(epoch);
         }
     }
 
-    /// Whether the cut of that number has begun, with the slots that are here now.
+    /// Whether the checkpoint with this number has begun on the current slots.
     pub(super) fn is_cutting(&self, number: u64) -> bool {
         let changes = self.inventory.changes();
         changes.is_some_and(|changes| changes.is_cutting(number))
     }
 
-    /// Copies the next records of the cut. Returns how it has ended, if nothing is left of it.
+    /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
+    /// finished.
     pub(super) fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
         let (changes, table) = self.inventory.for_cut()?;
         changes.copy_next(table, to)
     }
 
-    /// Takes the records of the disk, just before an install. `give_up` gets all keys that this node owned.
+    /// Loads the recovered records, just before an install. `give_up` gets all keys that this node
+    /// owned.
     pub(super) fn restore(&mut self, stock: Stock, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         stock.replace(&mut self.inventory, give_up, out);
     }
 }
 
-/// All keys together.
+/// Operations on all keys.
 impl Slots {
     pub(super) fn new() -> Self {
         Self {
@@ -329,17 +342,18 @@ impl Slots {
         self.sweep.set_at_once(places);
     }
 
-    /// All slots as they are, only to read. During a sweep, their owners and keepers may be those of an earlier view.
+    /// All slots as they are, read-only. During a sweep, their owners and keepers may be those of
+    /// an earlier view.
     pub(super) fn unswept(&self) -> &Table<Slot> {
         self.inventory.table()
     }
 
-    /// Reads the memory that the next steps with these keys will need.
+    /// Prefetches the memory that the next steps with these keys will need.
     pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
         prefetch::prefetch_keys(self.inventory.table(), keys);
     }
 
-    /// How many servers this part has, owned or copied.
+    /// How many actors this shard has, owned or copied.
     pub(super) fn servers(&self) -> usize {
         self.inventory.table().len() - self.inventory.table().blanks()
     }
@@ -364,23 +378,25 @@ impl Slots {
         self.inventory.unsettled()
     }
 
-    /// The version that a new server begins with.
+    /// The initial version of a new actor.
     pub(super) fn first_version(&self) -> u64 {
         self.blanks.first_version()
     }
 
-    /// When to look at the servers that want a call.
+    /// The index of the actors' timers.
     pub(super) fn timers(&mut self) -> &mut Timers {
         self.inventory.timers()
     }
 
-    /// Takes the keys that lag since tick `by` or before off their list, and some keys that no longer lag.
+    /// Removes and returns the keys that have lagged since tick `by` or earlier, and some keys that
+    /// no longer lag.
     pub(super) fn take_lagging(&mut self, by: u64) -> Vec<Key> {
         self.inventory.take_lagging(by)
     }
 
-    /// Begins to adapt the slots to the view that was just installed. `was_complete`: whether the barrier before was. If this node
-    /// leaves, `give_up` gets all keys that it owned.
+    /// Begins to reconcile the slots with the view that was just installed. `was_complete`: whether
+    /// the previous barrier was complete. If this node is leaving, `give_up` gets all keys that it
+    /// owned.
     pub(super) fn install(
         &mut self,
         cx: &Context,
@@ -390,7 +406,8 @@ impl Slots {
         out: &mut dyn Effects,
     ) {
         self.blanks.age(cx.tick, was_complete && change.is_next);
-        // If so, copies are missing only for keys that lag and for records without an owner. The sweep looks at these anyway.
+        // After a complete barrier, only lagging keys and ownerless records can lack copies. The
+        // sweep visits those anyway.
         let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| all_fitted);
         self.prove_owned(cx, give_up, out);
@@ -399,7 +416,7 @@ impl Slots {
         self.heal(cx, out);
     }
 
-    /// Whether [`heal`](Self::heal) has something to do.
+    /// Whether [`heal`](Self::heal) has work to do.
     pub(super) fn is_healing(&self) -> bool {
         self.sweep.is_running() || self.healing.has_unsent()
     }
@@ -412,19 +429,21 @@ impl Slots {
         self.healer(cx).send_next(out);
     }
 
-    /// Makes [`heal`](Self::heal) send all unacknowledged copies again: a peer was connected, and copies may have been lost with
-    /// its last connection.
+    /// Makes [`heal`](Self::heal) retransmit all unacknowledged copies: a peer has reconnected, and
+    /// copies may have been lost with its previous connection.
     pub(super) fn reopen_copies(&mut self) {
         self.healing.reopen(&mut self.inventory);
     }
 
-    /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old.
+    /// Retransmits some unacknowledged copies; those of an owned key only if its last Put is `age`
+    /// ticks old.
     pub(super) fn resend_copies(&mut self, cx: &Context, age: u64, out: &mut dyn Effects) {
         let has_sent_all = !self.is_healing();
         self.healer(cx).resend(age, has_sent_all, out);
     }
 
-    /// Ends the healing if all copies that this node answers for are in place. Returns whether they are.
+    /// Ends the repair if all copies that this node is responsible for are in place. Returns
+    /// whether they are.
     pub(super) fn try_end_healing(&mut self, cx: &Context) -> bool {
         if self.sweep.is_running() {
             return false;
@@ -437,8 +456,8 @@ impl Slots {
         true
     }
 
-    /// Drops surplus records and old blanks, since the barrier is complete. `retains`: whether all holders of a key may be new to it, so
-    /// that none of their disks has it yet.
+    /// Drops surplus records and old tombstones, since the barrier is complete. `retains`: whether
+    /// all holders of a key may be new to it, so that none of their disks has the record yet.
     pub(super) fn drop_surplus(&mut self, cx: &Context, retains: bool, out: &mut dyn Effects) {
         self.sweep.drop_surplus(cx, &mut self.inventory, retains);
         self.blanks.drop_old(cx, &mut self.inventory, out);
@@ -449,22 +468,22 @@ impl Slots {
         self.sweep.drop_surplus_early(cx, &mut self.inventory);
     }
 
-    /// Drops old blanks if this node serves alone.
+    /// Drops old tombstones if this node serves alone.
     pub(super) fn drop_blanks_alone(&mut self, cx: &Context) {
         self.blanks.drop_alone(cx, &mut self.inventory);
     }
 
-    /// Whether blanks wait for a new view.
+    /// Whether tombstones wait for a new view.
     pub(super) fn wants_view(&self, cx: &Context) -> bool {
         self.blanks.wants_view(cx, &self.inventory)
     }
 
-    /// Whether a blank may be dropped in this view, or in the next one.
+    /// Whether a tombstone may be dropped in this view, or in the next one.
     pub(super) fn has_blanks(&self) -> bool {
         !self.blanks.is_empty()
     }
 
-    /// Checks all slots. Returns what was checked, and whether it is right.
+    /// Checks all slots. Returns the name and the result of each check.
     pub(super) fn audit(&self, cx: &Context) -> [(&'static str, bool); 3] {
         let table = self.inventory.table();
         let is_stale = |place| self.sweep.is_stale(cx, &self.inventory, place);
@@ -481,7 +500,8 @@ impl Slots {
         ]
     }
 
-    /// Wipes what no later step depends on, as long as `key` is the only key.
+    /// Clears the state that no later step depends on, provided that `key` is the only key. For the
+    /// model checker.
     pub(super) fn forget_history(&mut self, cx: &Context, key: &Key) {
         let slot = self.inventory.table().get(key);
         let is_surplus = matches!(slot, Some(Slot::Rec(_))) && !cx.layout.belongs_here(key);
@@ -500,7 +520,8 @@ impl Slots {
         self.inventory.forget_history(key, cx.tick, has_swept);
     }
 
-    /// Gives up the keys for which only their owner is a proof, and keeps each as a record of this generation: see `proof.rs`.
+    /// Gives up the keys whose only proof is their owner, and keeps each as a record of this
+    /// generation: see `proof.rs`.
     fn prove_owned(&mut self, cx: &Context, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         if cx.proof.is_needless() {
             return;
@@ -519,7 +540,8 @@ impl Slots {
         }
     }
 
-    /// Stores the records of unavailable keys again that the missing disks may lack: see `retained.rs`.
+    /// Reinserts the retained records of unavailable keys, which the missing disks may lack: see
+    /// `retained.rs`.
     fn take_back(&mut self, cx: &Context) {
         let Some(retained) = self
             .inventory
@@ -537,12 +559,13 @@ impl Slots {
         }
     }
 
-    /// Whether a slot fits the view.
+    /// Whether a slot is reconciled with the view.
     fn fits(&self, cx: &Context, key: &Key, slot: &Slot) -> bool {
         match slot {
             Slot::Own(own) => {
                 let is_listed = own.listed.lags && self.inventory.lagging().has(key, own.listed);
-                // Copies in `healing` are sent again without being in `lagging`. Without keepers there are no copies.
+                // Copies in `healing` are retransmitted without being in `lagging`. Without keepers
+                // there are no copies.
                 let is_elsewhere = own.unsettled || own.keepers.is_empty();
                 cx.layout.keepers(key, cx.layout.me()).eq(own.keeper_ids())
                     && (is_listed || is_elsewhere || own.waiting.is_empty() && !own.lags())

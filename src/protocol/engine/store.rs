@@ -1,5 +1,5 @@
-//! The containers of a part. They make its steps fast, and have no rules of the protocol. `naive` has plain versions of the
-//! larger ones, and tests compare the two, input by input.
+//! The containers of the engine. They make its steps fast, and contain no protocol rules. `naive`
+//! compares the larger ones with plain reference versions, input by input.
 
 pub(crate) mod bases;
 pub(crate) mod index;

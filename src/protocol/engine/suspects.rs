@@ -1,32 +1,37 @@
-//! A request that was with a node when that node died may be the reason: endless recursion, exhausted memory, or a panic that
-//! aborts the process. So this request is a *suspect*.
+//! Poison messages. A request that a node had when it died may be the cause: endless recursion,
+//! exhausted memory, or a panic that aborts the process. So such a request is a possible poison
+//! message, and is retried *on probation*.
 //!
 //! ```text
-//!   with a node that dies ──▶ waits until all copies are in place ──▶ goes to one more node ──▶ its answer
-//!                                                                       └─ dies as well ──▶ its handler never gets it again
+//!   its node dies ──▶ waits until all copies are in place ──▶ sent to one more node ──▶ answered
+//!                                                              └─ dies as well ──▶ quarantined
 //! ```
-//! Suspects go out one after the other: the next one follows when the last one is answered, or 0.3 seconds later. So the death
-//! of the second node tells which one was the reason. A second after the first one, all the rest leave together, since their
-//! clients do not wait for ever. If a node dies with several of these, all of them are blamed.
+//! Requests on probation are sent one at a time: the next one follows when the previous one is
+//! answered, or after 0.3 seconds. So the death of the second node identifies the cause. One second
+//! after the first request, all remaining ones are sent together, since their clients would time
+//! out. If a node dies while it has several of them, all are blamed.
 //!
-//! Why one request ends at most two nodes, and no state is lost:
+//! Why one request crashes at most two nodes, and no state is lost:
 //!
-//! - *We know who had it.* Only the node of the client forwards a request. A node that does not own the server names the owner
-//!   ([`Answer::Elsewhere`]), and passes nothing on.
-//! - *One node may be lost.* A suspect leaves only when all parts of this node have completed the barrier of this view. Then
-//!   every state has all its copies. (Of those that leave together, two may end two nodes at once. This is as bad as any loss
-//!   of two nodes.)
-//! - *A death is never the answer.* A dead node may have carried out the request, and its keepers may know that. So after the
-//!   second death, the server still gets the request, but [condemned](Request::condemn): if it remembers a reply, it sends that.
-//!   Otherwise it reports a crash, and remembers this report like any failure.
+//! - *We know which node had it.* Only the client's node forwards a request. A node that does not
+//!   own the actor names the owner ([`Answer::Elsewhere`]), and forwards nothing.
+//! - *One node may be lost.* A request on probation is sent only when all shards of this node have
+//!   completed the barrier of this view. Then every state has all its copies. (Two requests that
+//!   are sent together may crash two nodes at once. This is as bad as any loss of two nodes.)
+//! - *A death does not decide the answer.* A dead node may have executed the request, and its
+//!   keepers may have the result. So after the second death the actor still gets the request, but
+//!   [quarantined](Request::condemn), and the handler does not run. If the dedup window has a
+//!   reply, the actor sends it. Otherwise the actor reports a crash, and remembers this report like
+//!   any failure.
 //!
-//! We cannot tell whether the node worked on a request when it died, nor whether a node that was voted out is dead. So some
-//! suspects are innocent. They are carried out once, like any request that is sent again: the server knows them by their ids.
+//! We cannot determine whether a node was working on a request when it died, nor whether an evicted
+//! node is dead. So some requests on probation are harmless. They are executed once, like any
+//! retransmitted request: the actor deduplicates them by their ids.
 //!
-//! Rule: **Suspects** (retries).
+//! Rule: **Poison messages** (retries).
 //!
-//! [`Suspects`] owns the suspects that wait, the trial, and the latest losses of members. [`Trials`] sends suspects through the
-//! [`Router`].
+//! [`Suspects`] owns the requests that wait on probation, the current trial, and the latest member
+//! losses. [`Trials`] sends those requests through the [`Router`].
 
 use std::collections::VecDeque;
 
@@ -44,36 +49,38 @@ use crate::protocol::ring::Known;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId, NodeName};
 
-/// A request goes to no further node when so many have died with it.
+/// A request is quarantined when this many nodes have died while they had it.
 const DEATHS_MAX: usize = 2;
 
-/// After so many ticks without an answer, the next suspect follows: the handler takes long, and all others would wait for it.
-/// Most calls that end a process do so at once.
+/// The timeout of a trial, in ticks. The next request then follows, or all others would wait for a
+/// slow handler. Most calls that crash a process do so at once.
 const TRIAL_TICKS: u64 = 3;
 
-/// So many ticks after the first suspect, all the rest leave together. The parts of a node have their turns one after the other,
-/// so that the last suspect leaves after five seconds at most. A client waits for ten, unless it is told otherwise.
+/// This many ticks after the first trial, all remaining requests are sent together. The shards of a
+/// node take turns, so the last request is sent after at most five seconds. The default timeout of
+/// a client is ten seconds.
 const TURN_TICKS: u64 = 10;
 
-/// The requests of this node's clients that were with a node when it died. They count as waiting requests, whose
-/// number is limited.
+/// The requests of this node's clients that another node had when it died. They count as pending
+/// requests, whose number is limited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Suspects {
-    /// Those that have not left yet.
+    /// The requests that were not sent yet.
     waiting: VecDeque<Outbound>,
     /// Whether all copies are in place in this view.
     is_calm: bool,
-    /// The one that left last. None once it is answered.
+    /// The request that was sent last. None once it is answered.
     trial: Option<Trial>,
-    /// The tick when the first one left. None once no other waits.
+    /// The tick at which the first request was sent. None once no other request waits.
     since: Option<u64>,
-    /// The nodes that are not in this view because they handed over and left.
+    /// The nodes that are missing from this view because they left gracefully.
     left: Vec<NodeId>,
     /// The latest losses of members, the oldest first.
     losses: VecDeque<Loss>,
 }
 
-/// The loss of a member. Further losses before the barrier belong to the same one: no suspect has left in between.
+/// The loss of a member. Further losses before the barrier count as the same loss: no request on
+/// probation was sent in between.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Loss {
     name: NodeName,
@@ -81,28 +88,30 @@ struct Loss {
     noticed: Option<u64>,
 }
 
-/// The suspect that left last.
+/// The request on probation that was sent last.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Trial {
     key: Key,
     /// The token under which it was forwarded.
     token: u64,
-    /// The tick when it left.
+    /// The tick at which it was sent.
     since: u64,
 }
 
 impl Suspects {
-    /// Notes, just before the install of a view, which nodes are not in it because they handed over and left.
+    /// Records, just before a view is installed, which nodes are missing from it because they left
+    /// gracefully.
     pub(super) fn note_leavers(&mut self, left: Vec<NodeId>) {
         self.left = left;
     }
 
-    /// Whether suspects wait, or the last one may still end its node.
+    /// Whether requests wait on probation, or the last one sent may still crash its node.
     pub(super) fn is_busy(&self, forwards: &Forwards, tick: u64) -> bool {
         !self.waiting.is_empty() || self.is_trying(forwards, tick)
     }
 
-    /// Whether a request for `key` waits, or has just left. One whose client gave up does not count: no answer will end its trial.
+    /// Whether a request for `key` waits on probation, or is on trial. A cancelled request does not
+    /// count: no answer will end its trial.
     pub(super) fn has(&self, key: &Key, forwards: &Forwards) -> bool {
         let trial = self.trial.iter().filter(|it| forwards.has(it.token));
         let trial = trial.map(|it| &it.key);
@@ -114,13 +123,13 @@ impl Suspects {
         self.waiting.iter().map(|suspect| &suspect.pending)
     }
 
-    /// Takes out the request of a client that gave up.
+    /// Removes a request that its client has cancelled.
     pub(super) fn withdraw(&mut self, token: u64) -> Option<Pending> {
         let at = self.requests().position(|p| p.token() == Some(token))?;
         self.waiting.remove(at).map(|suspect| suspect.pending)
     }
 
-    /// Notes `now` as the time of the losses that have no time yet.
+    /// Records `now` as the time of the losses that have no time yet.
     pub(super) fn date_losses(&mut self, now: u64) {
         for loss in &mut self.losses {
             loss.noticed.get_or_insert(now);
@@ -137,7 +146,7 @@ impl Suspects {
         self.losses.clear();
     }
 
-    /// Notes a new view, in which copies may be missing.
+    /// Records a new view, in which copies may be missing.
     fn hold(&mut self, layout: &Layout) {
         (self.is_calm, self.trial, self.since) = (false, None, None);
         let Some(lost) = layout.active_before().find(|id| self.has_died(layout, id)) else {
@@ -156,31 +165,34 @@ impl Suspects {
         }
     }
 
-    /// Whether this member of the view before counts as dead. One that has handed over and left does not: no request has ended it.
-    /// One that stopped without that does, since a request may have made its inside fail.
+    /// Whether this member of the previous view counts as dead. A member that left gracefully does
+    /// not: no request has crashed it. A member that stopped without a handover does, since a
+    /// request may have caused an internal failure.
     fn has_died(&self, layout: &Layout, id: &NodeId) -> bool {
         !layout.view().contains(id) && !self.left.contains(id)
     }
 
-    /// Whether the next suspect must wait for the last one, which may still end its node.
+    /// Whether the next request must wait for the one on trial, which may still crash its node.
     fn is_trying(&self, forwards: &Forwards, tick: u64) -> bool {
         let Some(trial) = &self.trial else {
             return false;
         };
         let is_late = self.since.is_some_and(|since| tick >= since + TURN_TICKS);
-        // If the connection to its node has ended, the node may be dead, and copies may be missing. The next view tells.
+        // If the connection to its node has ended, that node may be dead, and copies may be
+        // missing. The next view decides that.
         forwards.is_cut_off(trial.token) || !is_late && tick < trial.since + TRIAL_TICKS
     }
 }
 
-/// The suspects, with all that they may touch.
+/// The poison message rule, with everything that it may touch.
 pub(super) struct Trials<'a> {
     pub(super) suspects: &'a mut Suspects,
     pub(super) router: Router<'a>,
 }
 
 impl Trials<'_> {
-    /// Takes back all requests that we forwarded under the view before, and holds the suspects until all copies are in place.
+    /// Takes back all requests that we forwarded in the previous view, and holds those on probation
+    /// until all copies are in place.
     pub(super) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
         self.suspects.hold(layout);
@@ -189,7 +201,7 @@ impl Trials<'_> {
         }
     }
 
-    /// Takes in the call of a timer, which these nodes may have died with.
+    /// Accepts the call of a timer that may have crashed the nodes in `dead`.
     pub(super) fn accept(
         &mut self,
         token: u64,
@@ -199,7 +211,7 @@ impl Trials<'_> {
         out: &mut dyn Effects,
     ) {
         if self.router.leave.is_quiescing() || !self.router.books.has_room_for(&request) {
-            // The home looks again a moment later.
+            // The home fires the timer again a moment later.
             return out.answer(token, Answer::Overloaded);
         }
         let pending = self.router.books.enter(Origin::Local(token), request);
@@ -215,7 +227,8 @@ impl Trials<'_> {
     pub(super) fn take_back(&mut self, returned: Returned, out: &mut dyn Effects) {
         for (token, request) in returned {
             let key = self.router.slots.touch(self.router.cx, &request.key, out);
-            // A member that is short of memory gives way to the first host, and would name this node for ever.
+            // A member that is short of memory yields to the first host, and would redirect to this
+            // node for ever.
             let gives_way = !self.router.cx.room.short.is_empty();
             if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
                 self.router.retry(&key, request.pending, None, out);
@@ -227,7 +240,8 @@ impl Trials<'_> {
         }
     }
 
-    /// Notes that all parts of this node have completed the barrier of `epoch`, and begins to send the suspects.
+    /// Records that all shards of this node have completed the barrier of `epoch`, and starts to
+    /// send the requests on probation.
     pub(super) fn calm(&mut self, epoch: Epoch, out: &mut dyn Effects) {
         let cx = self.router.cx;
         if epoch == cx.layout.epoch() && cx.barrier.is_complete() {
@@ -236,7 +250,7 @@ impl Trials<'_> {
         }
     }
 
-    /// Sends the next suspect if it may leave.
+    /// Sends the next request on probation, if its turn has come.
     pub(super) fn try_next(&mut self, out: &mut dyn Effects) {
         let cx = self.router.cx;
         while self.suspects.is_calm
@@ -252,7 +266,8 @@ impl Trials<'_> {
         }
     }
 
-    /// Notes that the request forwarded under this token is answered. If it was a suspect, the next one follows.
+    /// Records that the request forwarded with this token is answered. If it was on trial, the next
+    /// one follows.
     pub(super) fn end_trial(&mut self, token: u64, out: &mut dyn Effects) {
         let trial = &mut self.suspects.trial;
         if trial.take_if(|trial| trial.token == token).is_some() {
@@ -260,8 +275,8 @@ impl Trials<'_> {
         }
     }
 
-    /// Answers the clients of all suspects if this node is alone, since that may last. A node that only has no majority keeps
-    /// them, as it keeps what it has forwarded.
+    /// Answers the clients of all requests on probation if this node is alone, since that may last.
+    /// A node that only lacks a quorum keeps these requests, as it keeps its forwarded ones.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
         if !self.router.cx.layout.serves() {
             for Outbound { pending, .. } in std::mem::take(&mut self.suspects.waiting) {
@@ -270,11 +285,12 @@ impl Trials<'_> {
         }
     }
 
-    /// Takes back a request that we forwarded under the view before. If its node is still a member, that node gets it again.
+    /// Takes back a request that we forwarded in the previous view. If its node is still a member,
+    /// that node gets it again.
     fn reconsider(&mut self, forwarded: Forwarded, out: &mut dyn Effects) {
         let (cx, to, mut request) = (self.router.cx, forwarded.to, forwarded.outbound);
         request.pending.mark_as_retry();
-        // A condemned request harms nobody.
+        // A quarantined request cannot crash a node.
         let is_harmless = !forwarded.has_left || request.pending.request().is_condemned();
         if self.suspects.has_died(&cx.layout, &to) && !is_harmless {
             request.dead.push(to.name.clone());
@@ -293,20 +309,21 @@ impl Trials<'_> {
         self.suspects.waiting.push_back(request);
     }
 
-    /// Whether so many nodes died with a suspect that no handler may get it any more.
+    /// Whether a request has crashed so many nodes that no handler may get it any more.
     fn is_deadly(&self, suspect: &Outbound) -> bool {
         suspect.dead.len() >= DEATHS_MAX && !self.router.cx.planted.has(Defect::SuspectForever)
     }
 
-    /// Sends a suspect to its server, condemned.
+    /// Quarantines a poison message, and routes it to its actor.
     fn condemn(&mut self, suspect: Outbound, out: &mut dyn Effects) {
         let mut pending = suspect.pending;
         self.router.books.condemn(&mut pending, &suspect.dead);
         self.router.retry(&suspect.key, pending, None, out);
     }
 
-    /// Sends a suspect to another node, which handles it or names the owner of the server. Its client is here, and somebody must
-    /// be left to answer. Only if no other node can have the server does it run here.
+    /// Sends a request on probation to another node, which handles it or names the owner. The
+    /// client is on this node, which must survive to answer. The request runs here only if no other
+    /// node can have the actor.
     fn send(&mut self, suspect: Outbound, out: &mut dyn Effects) {
         let (cx, router) = (self.router.cx, &mut self.router);
         let key = router.slots.touch(cx, &suspect.key, out);
@@ -319,8 +336,9 @@ impl Trials<'_> {
     }
 }
 
-/// What the client of a condemned request gets if this node is the last one: it serves nobody, so the server cannot report the
-/// crash. No other state is left than the one here. If that does not include the request, it was never carried out.
+/// The answer to a quarantined request if this node is the last one. It serves nobody, so the actor
+/// cannot report the crash. The local state is the only one left. If that state does not include
+/// the request, the request was never executed.
 pub(super) fn last_word(
     cx: &Context,
     slots: &Slots,
@@ -339,7 +357,7 @@ pub(super) fn last_word(
     is_new.then(|| Answer::Condemned(Box::new((key.clone(), request.clone()))))
 }
 
-/// The first node in the ranking of `key` that can have the server, apart from this one.
+/// The first other node in the ranking of `key` that hosts its actor type.
 fn other_host(layout: &Layout, key: &Key) -> Option<NodeId> {
     let placement = layout.placement();
     let can_host = |id: &&NodeId| *id != layout.me() && placement.hosts(id, key.kind());

@@ -37,7 +37,7 @@ pub(super) fn leaving(epoch: u64, members: &[&str], leaving: &[&str]) -> View {
     }
 }
 
-/// A view of a, b and c, in which only these host a server type.
+/// A view of a, b and c, in which only `hosts` host an actor type.
 pub(super) fn hosted_by(hosts: &[&str]) -> View {
     let mut view = view(1, &["a@h", "b@h", "c@h"]);
     for member in &mut view.members {
@@ -73,7 +73,7 @@ pub(super) fn request(n: u128) -> Request {
     }
 }
 
-/// A part under test, with the key that the test is about.
+/// A shard under test, with the key that the test is about.
 pub(super) struct Fixture {
     pub(super) engine: Engine,
     pub(super) key: Key,
@@ -97,7 +97,7 @@ impl Fixture {
         }
     }
 
-    /// The part of b, which keeps `keys` keys that a owns. The key of the test is one of them.
+    /// The shard of b, which keeps `keys` keys that a owns. The key of the test is one of them.
     pub(super) fn keeper_of(keys: usize) -> Self {
         let mut part = Self::of("b@h");
         let placement = Placement::of(&view(1, &["a@h", "b@h", "c@h"]));
@@ -173,7 +173,7 @@ impl Fixture {
         copies.collect()
     }
 
-    /// The server handles its oldest request. `state` is the new state, if it changes.
+    /// The actor handles its oldest request. `state` is the new state, if it changes.
     pub(super) fn ran(&mut self, reply: &'static str, state: Option<&'static str>) -> Vec<Effect> {
         let gen_ = self.engine.owns(&self.key).expect("the key is owned");
         let ran = Ran::Done {
@@ -187,7 +187,7 @@ impl Fixture {
         })
     }
 
-    /// A member answers the inquiry about the key.
+    /// A member sends its report for the key recovery.
     pub(super) fn reported(&mut self, from: &str, report: Report) -> Vec<Effect> {
         let key = self.key.clone();
         self.hear(from, Msg::Report { key, report })
@@ -360,7 +360,7 @@ pub(super) fn grants(effects: &[Effect]) -> usize {
     sent.filter(|msg| matches!(msg, Msg::Grant { .. })).count()
 }
 
-/// The reason why the part has refused a message. The refusal must be the only effect.
+/// The reason why the shard has refused a message. The refusal must be the only effect.
 pub(super) fn refusal(effects: &[Effect]) -> &str {
     match effects {
         [Effect::Refused { reason, .. }] => reason,

@@ -1,4 +1,5 @@
-//! The requests that wait until this node owns their key, or knows its owner. A key is listed only while requests wait for it.
+//! The unrouted requests, which wait until this node owns their key or knows its owner. A key is
+//! listed only while requests wait for it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,12 +17,13 @@ struct Want {
     pending: VecDeque<Pending>,
     /// The tick of the last claim.
     claimed_at: u64,
-    /// How many servers had been put to rest here when the first of these requests came.
+    /// The shard's count of passivations when the first of these requests arrived.
     rests: u64,
 }
 
 impl Wanted {
-    /// Has a request wait behind the others for `key`. `rests`: how many servers were put to rest here so far.
+    /// Queues a request behind the others for `key`. `rests`: the shard's current count of
+    /// passivations.
     pub(super) fn push(&mut self, key: &Key, pending: Pending, rests: u64) {
         let want = self.by_key.entry(key.clone()).or_insert_with(|| Want {
             pending: VecDeque::new(),
@@ -31,7 +33,8 @@ impl Wanted {
         want.pending.push_back(pending);
     }
 
-    /// How many requests wait for `key`. Mostly there are none for any key, and then we need not search.
+    /// How many requests wait for `key`. Usually no request waits for any key, and then we skip the
+    /// search.
     pub(super) fn count(&self, key: &Key) -> usize {
         if self.by_key.is_empty() {
             return 0;
@@ -39,19 +42,21 @@ impl Wanted {
         self.by_key.get(key).map_or(0, |want| want.pending.len())
     }
 
-    /// How many servers had been put to rest here when this node began to want `key`.
+    /// The shard's count of passivations when the first waiting request for `key` arrived.
     pub(super) fn rests(&self, key: &Key) -> Option<u64> {
         self.by_key.get(key).map(|want| want.rests)
     }
 
-    /// Lets the requests for `key` count as if they had come when `rests` actors had been passivated here.
+    /// Treats the requests for `key` as if they had arrived when the shard's count of passivations
+    /// was `rests`.
     pub(super) fn renew(&mut self, key: &Key, rests: u64) {
         if let Some(want) = self.by_key.get_mut(key) {
             want.rests = rests;
         }
     }
 
-    /// Notes that this node claims `key` now. Returns the [`rests`](Self::rests) for the claim; none if no request waits.
+    /// Records that this node claims `key` now. Returns the [`rests`](Self::rests) for the claim;
+    /// none if no request waits.
     pub(super) fn note_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let want = self.by_key.get_mut(key)?;
         want.claimed_at = tick;
@@ -73,13 +78,14 @@ impl Wanted {
         self.by_key.values().flat_map(|want| &want.pending)
     }
 
-    /// Takes out all requests for `key`, in order.
+    /// Removes and returns all requests for `key`, in order.
     pub(super) fn take(&mut self, key: &Key) -> VecDeque<Pending> {
         let want = self.by_key.remove(key);
         want.map(|want| want.pending).unwrap_or_default()
     }
 
-    /// Passes the requests for `key` that are meant to `take`, in order. The others go on waiting.
+    /// Passes the requests for `key` that match `is_meant` to `take`, in order. The others keep
+    /// waiting.
     pub(super) fn take_if(
         &mut self,
         key: &Key,
@@ -101,7 +107,7 @@ impl Wanted {
         }
     }
 
-    /// Takes out the request of a client that gave up.
+    /// Removes a request that its client has cancelled.
     pub(super) fn withdraw(&mut self, key: &Key, token: u64) -> Option<Pending> {
         let queue = &mut self.by_key.get_mut(key)?.pending;
         let at = queue.iter().position(|p| p.token() == Some(token))?;

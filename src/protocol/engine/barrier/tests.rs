@@ -1,4 +1,4 @@
-//! Tests what the barrier waits for, and what waits for it.
+//! Tests when the barrier completes, and which actions wait for it.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg, Progress};
@@ -9,7 +9,7 @@ fn a_node_without_peers_answers_nobody_and_its_barrier_completes() {
     let effects = part.step(Input::Install(view(2, &["a@h"])));
     assert!(has_progress(&effects, Progress::Complete));
     assert_eq!(answers(&part.step(Input::Tick)), []);
-    // When there is a new node, it must get a copy before the client gets the answer.
+    // A new node must get a copy before the client gets the answer.
     assert_eq!(
         puts(&part.step(Input::Install(view(3, &["a@h", "c@h"])))),
         ["c@h"]
@@ -56,7 +56,7 @@ fn a_done_is_said_again_until_it_is_heard() {
     );
     part.done_by(&["a@h", "c@h"]);
     assert!(part.engine.is_complete());
-    // A member that has not received the `Done` of this node says so, and gets it again.
+    // A member that has not received this node's `Done` reports that, and gets a retransmission.
     let effects = part.hear(
         "a@h",
         Msg::Done {

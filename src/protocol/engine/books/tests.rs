@@ -1,4 +1,4 @@
-//! Tests how requests end, and what their clients are told.
+//! Tests how requests end, and which answers their clients get.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Answer, Effect, Input, Msg};

@@ -1,4 +1,4 @@
-//! Tests how the members list their keys.
+//! Tests the key scan.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg, Page, Selection};

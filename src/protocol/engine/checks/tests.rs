@@ -1,4 +1,4 @@
-//! Tests which messages a part refuses, and what it tells the operator.
+//! Tests which messages a shard rejects, and what it reports to the operator.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg};

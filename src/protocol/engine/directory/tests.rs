@@ -35,7 +35,7 @@ fn a_type_that_nobody_hosts_is_refused_until_somebody_does() {
     let key = ranked(&["a@h", "b@h", "c@h"]);
     let mut b = Fixture::in_view("b@h", hosted_by(&[]), key);
     assert_eq!(answers(&b.ask(1, request(1))), [(1, Answer::NotHosted)]);
-    // It may have been carried out before.
+    // The request may have been executed before.
     let again = Request {
         again: true,
         ..request(2)
@@ -95,7 +95,8 @@ fn a_claim_before_the_barrier_is_answered_after_it() {
     assert_eq!(grants(&part.done_by(&["c@h"])), 1);
 }
 
-/// Existing servers go on. Only the home refuses a new one, since only the home knows that there is no such server.
+/// Existing actors keep working. Only the home refuses a new actor, since only the home knows that
+/// it does not exist.
 #[test]
 fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
     let full = |me| {

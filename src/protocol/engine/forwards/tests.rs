@@ -71,7 +71,7 @@ fn a_forwarded_request_has_an_id() {
     assert!(matches!(effects[..], [Effect::Refused { .. }]));
 }
 
-/// Has the part forward a request without an id to b, and returns the span of the forwarded request.
+/// Makes the shard forward a request without an id to b. Returns the span of the forwarded request.
 fn forwarded_span(part: &mut Fixture, token: u64) -> u16 {
     let without = Request {
         id: None,
@@ -144,7 +144,7 @@ fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
     };
     let effects = of_client.hear("c@h", elsewhere(1, "b@h"));
     assert_eq!(span(&effects), (Some(RequestId(5)), false, 0));
-    // The first node no longer has it.
+    // The first node no longer has the request.
     assert_eq!(of_client.hear("c@h", elsewhere(1, "b@h")), []);
     let answer = Msg::Reply {
         token: 1,
@@ -201,7 +201,7 @@ fn forwarded_to(node: &str, effects: &[Effect]) -> Vec<u64> {
         .collect()
 }
 
-/// The node c with two requests in flight to a, which has named `owner` for the first one.
+/// Node c with two requests in flight to a, which has redirected the first one to `owner`.
 fn redirected(owner: &str) -> Fixture {
     let mut part = Fixture::of("c@h");
     for token in [11, 12] {

@@ -1,4 +1,4 @@
-//! Tests the inquiries of a home without authority, which asks all members about a key.
+//! Tests key recovery: a home without authority asks all members about a key.
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
@@ -6,7 +6,8 @@ use crate::protocol::engine::{Effect, Input, Msg, Report};
 use crate::protocol::types::{ClusterId, Epoch};
 use crate::protocol::view::View;
 
-/// The part of a, which has just joined b, c and d, and is the home of the key. The barrier is not complete.
+/// The shard of a, which has just joined b, c and d, and is the home of the key. The barrier is not
+/// complete.
 fn new_home() -> Fixture {
     let key = ranked(&["a@h", "b@h", "c@h", "d@h"]);
     let alone = View::alone(ClusterId(9), member("a@h"));
@@ -89,7 +90,7 @@ fn a_home_without_authority_owns_what_no_member_has() {
         assert_eq!(runs(&part.reported(member, Report::Nothing)), 0);
     }
     assert_eq!(runs(&part.reported("d@h", Report::Nothing)), 1);
-    // A report that comes after the end of the inquiry changes nothing.
+    // A report that arrives after the end of the key recovery changes nothing.
     assert_eq!(part.reported("d@h", Report::Nothing), []);
 }
 
@@ -125,8 +126,8 @@ fn a_member_reports_what_it_has_unless_a_live_owner_does() {
     assert_eq!(report(&mut owner), Report::Owner);
 }
 
-/// The home of a key, whose record names d as the owner. But d has put the server to rest since. All nodes that had its copies
-/// were lost before this node knew that the barrier was complete.
+/// The home of a key, whose record names d as the owner. But d has passivated the actor since. All
+/// nodes that had its copies were lost before this node knew that the barrier was complete.
 fn home_with_a_record_of_before_the_rest() -> Fixture {
     let all = ["a@h", "b@h", "c@h", "d@h"];
     let mut part = Fixture::in_view("c@h", view(1, &["c@h", "d@h"]), ranked(&all));
@@ -152,7 +153,7 @@ fn a_home_with_authority_asks_the_owner_that_claims_what_it_should_have() {
     assert_eq!(inquiries(&part.claimed("d@h")), 1);
     part.reported("d@h", Report::Nothing);
     assert_eq!(grants(&part.claimed("d@h")), 1);
-    // A late copy of this report does not undo the grant of this epoch.
+    // A late duplicate of this report does not undo the grant of this epoch.
     part.put("d@h", 3, 4, "4");
     part.reported("d@h", Report::Nothing);
     assert_eq!(part.claimed("d@h"), []);

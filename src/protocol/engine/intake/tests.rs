@@ -1,4 +1,4 @@
-//! Tests which requests a part takes in.
+//! Tests which requests a shard accepts.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Answer, Engine, Input, Msg, Request};
@@ -32,7 +32,7 @@ fn a_retry_of_what_is_still_in_hand_takes_its_place() {
     assert_eq!(part.ask(2, retry.clone()), []);
     let forward = part.forward(5, retry);
     assert_eq!(part.hear("c@h", forward), []);
-    // There is only one answer, and it goes to the origin of the latest try.
+    // There is only one answer, and it goes to the origin of the latest attempt.
     let effects = part.acked("b@h", 1);
     assert_eq!(answers(&effects), []);
     let answer = Msg::Reply {
@@ -55,12 +55,12 @@ fn a_forwarded_request_that_comes_again_is_not_run_again_while_it_waits() {
         answer: Answer::Reply(data("five")),
     };
     assert_eq!(sent_to("c@h", &part.acked("b@h", 1)), [&answer]);
-    // The answer may have been lost. So the server gets the copy, and recognises it.
+    // The answer may have been lost. So the actor gets the duplicate, and recognises it.
     assert_eq!(runs(&part.hear("c@h", forward)), 1);
 }
 
-/// After a view change, a node forwards a request again that the owner is still handling. The request runs once, and the latest
-/// try gets the answer.
+/// After a view change, a node retransmits a request that the owner is still handling. The request
+/// runs once, and the latest attempt gets the answer.
 #[test]
 fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
     let mut part = Fixture::owner_of_an_unacked_version();

@@ -1,4 +1,4 @@
-//! Tests which copies a keeper takes.
+//! Tests which copies a keeper accepts.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg};

@@ -1,4 +1,4 @@
-//! Tests what becomes of requests when their node leaves.
+//! Tests what happens to requests when their node leaves.
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
@@ -60,7 +60,8 @@ fn a_node_that_quiesces_does_not_claim_what_it_owns() {
     part.step(Input::Quiesce);
     let forward = part.forward(5, request(5));
     part.hear("b@h", forward);
-    // The home has not heard yet that this node owns the key, and would answer a claim with a new grant.
+    // The home does not know yet that this node owns the key, and would answer a claim with a new
+    // grant.
     let effects = part.step(Input::Linked);
     let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
     assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);

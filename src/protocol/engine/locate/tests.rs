@@ -1,4 +1,4 @@
-//! Tests the questions about where a server is.
+//! Tests the queries for the location of an actor.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Answer, Effect, Input, Msg, Report, Room};
@@ -144,7 +144,7 @@ fn a_question_that_was_given_up_is_not_answered() {
     assert_eq!(part.hear("a@h", Msg::Located { token, found: None }), []);
 }
 
-/// Takes a out of the view, and lets b and c refuse copies. The new home is b.
+/// Removes a from the view, and makes b and c refuse copies. The new home is b.
 fn degrade(part: &mut Fixture) {
     part.step(Input::Install(view(2, &["b@h", "c@h"])));
     part.step(Input::Room(Box::new(Room {

@@ -1,4 +1,4 @@
-//! What the driver of a node with a disk asks of the engine.
+//! The engine's interface for checkpoints and restores, used by the driver of a node with a disk.
 
 use super::Engine;
 use crate::protocol::engine::effect::Effects;
@@ -7,35 +7,38 @@ use crate::protocol::types::{Epoch, Kind};
 use crate::protocol::view::View;
 
 impl Engine {
-    /// Makes this part remember what its disk lacks.
+    /// Makes this shard track its dirty records.
     #[must_use]
     pub fn with_disk(mut self) -> Self {
         self.slots.follow_changes();
         self
     }
 
-    /// Whether the cut of that number is under way. A restore voids it.
+    /// Whether the checkpoint with this number is in progress. A restore cancels it.
     pub fn is_cutting(&self, number: u64) -> bool {
         self.slots.is_cutting(number)
     }
 
-    /// Begins a cut. `numbers` are its own, and that of the last cut whose dropped records may go.
+    /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
+    /// whose dropped records may be removed.
     pub(crate) fn begin_cut(&mut self, numbers: (u64, u64), walk: Option<Walk>, off_disk: &[Kind]) {
         self.slots.begin_cut(numbers, walk, off_disk);
     }
 
-    /// Copies the next records of the cut. Returns how it has ended, if nothing is left of it.
+    /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
+    /// finished.
     pub(crate) fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
         self.slots.copy_next(to)
     }
 
-    /// Notes that no disk can bring back a copy from before this epoch.
+    /// Records that no disk can restore a copy from before this epoch.
     pub(crate) fn note_purged(&mut self, epoch: Epoch) {
         self.purged = epoch;
         self.slots.note_purged(epoch);
     }
 
-    /// Installs a view that goes on from the disks, with the records of this node's disk.
+    /// Installs a view that resumes from the disks, with the records recovered from this node's
+    /// disk.
     pub(crate) fn restore(
         &mut self,
         leased: bool,

@@ -1,4 +1,5 @@
-//! Access for tests only: the model checker in `tests/` reads the state that decides the next step of a part.
+//! Access for tests only: the model checker in `tests/` reads the state that determines the next
+//! step of a shard.
 
 use super::Engine;
 use crate::protocol::defect::Planted;
@@ -21,13 +22,13 @@ impl Engine {
         self.cx.planted
     }
 
-    /// Sets how many places one step of a sweep looks at.
+    /// Sets how many buckets one step of a sweep visits.
     #[doc(hidden)]
     pub fn sweep_at_once(&mut self, places: usize) {
         self.slots.set_swept_at_once(places);
     }
 
-    /// Sets from how many bytes on a state counts as large.
+    /// Sets the size in bytes from which a state counts as large.
     #[doc(hidden)]
     pub fn large_from(&mut self, bytes: usize) {
         self.patches = Patches::new(bytes);
@@ -56,19 +57,19 @@ impl Engine {
         rank.is_none_or(|rank| acks & 1 << rank != 0)
     }
 
-    /// Whether a record of a deleted server may be dropped here in this view, or in the next one.
+    /// Whether a tombstone may be dropped here in this view, or in the next one.
     #[doc(hidden)]
     pub fn has_blanks(&self) -> bool {
         self.slots.has_blanks()
     }
 
-    /// How many servers were put to rest here.
+    /// How many actors this shard has passivated.
     #[doc(hidden)]
     pub fn rests(&self) -> u64 {
         self.rests.count()
     }
 
-    /// Counts the waiting requests and bytes anew, and compares the result with the books.
+    /// Recounts the pending requests and bytes, and compares the result with the counters.
     ///
     /// # Errors
     /// Names the count that is wrong, or the limit that is exceeded.
@@ -104,14 +105,15 @@ impl Engine {
         }
     }
 
-    /// Whether the forwarded requests of each key are in flight to one node, suspects aside.
+    /// Whether the forwarded requests of each key are in flight to one node, except for those on
+    /// probation.
     #[doc(hidden)]
     pub fn forwards_in_order(&self) -> bool {
         self.forwards.is_ordered()
     }
 
-    /// Wipes what no later step depends on, as long as `key` is the only key: two parts that are equal
-    /// afterwards behave alike.
+    /// Clears the state that no later step depends on, provided that `key` is the only key. Two
+    /// shards that are equal afterwards behave alike.
     #[doc(hidden)]
     pub fn forget_history(&mut self, key: &Key) {
         self.cx.layout.forget_history(key);

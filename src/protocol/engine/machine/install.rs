@@ -1,4 +1,4 @@
-//! The order in which the rules learn of a new view.
+//! The view change: the order in which the rules learn of a new view.
 
 use super::Engine;
 use crate::protocol::defect::Defect;
@@ -12,8 +12,8 @@ use crate::protocol::types::Key;
 use crate::protocol::view::View;
 
 impl Engine {
-    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped. If the view goes on from the disks,
-    /// `stock` has the records of ours.
+    /// Installs a view of a later epoch, or of another cluster; views in between may be skipped. If
+    /// the view resumes from the disks, `stock` holds the records of this node's disk.
     pub(super) fn install(
         &mut self,
         leased: bool,
@@ -32,7 +32,8 @@ impl Engine {
         self.cx.lost.install(&before, view, stock.is_some());
         self.cx.proof = Proof::of(self.cx.layout.view(), self.cx.planted);
         if stock.is_some() {
-            // Any disk may bring a later state of any key, so no home has authority, and no copy is known to be in place.
+            // Any disk may restore a later state of any key, so no home has authority, and no copy
+            // is known to be in place.
             self.cx.layout.forget_lineage();
             (change.is_next, change.growth) = (false, None);
         }
@@ -43,7 +44,7 @@ impl Engine {
         let was_complete = self.cx.barrier.is_complete();
         self.cx.barrier = Barrier::open(is_purged && self.is_clean(was_complete && change.is_next));
 
-        // What members said in the old view is void.
+        // The answers that members sent in the old view are void.
         self.inquiries = Inquiries::default();
         self.censuses.forget_answers();
         self.books.forget_refused();
@@ -58,7 +59,8 @@ impl Engine {
         self.slots
             .install(&self.cx, change, was_complete, &mut give_up, out);
 
-        // What we said in the old view is void, too. So we send again every request and question that has no answer.
+        // Our own messages of the old view are void, too. So we retransmit every unanswered request
+        // and query.
         self.trials().install(out);
         self.router().drop_requests_of_peers();
         self.router().claim_again(0, out);
@@ -71,15 +73,17 @@ impl Engine {
         }
     }
 
-    /// Whether no disk of this node can bring back a copy from before the installed view: see `disks/settling.rs`.
+    /// Whether no disk of this node can restore a copy from before the installed view: see
+    /// `disks/settling.rs`.
     fn is_purged(&self) -> bool {
         !self.slots.has_disk()
             || self.purged == self.epoch()
             || self.cx.planted.has(Defect::BlankBeforeDisks)
     }
 
-    /// Whether this node has neither older copies nor requests left of earlier views: see `slots/blanks.rs`. `follows_barrier`:
-    /// whether it has completed the barrier of the epoch just before.
+    /// Whether this node holds neither older copies nor requests from earlier views: see
+    /// `slots/blanks.rs`. `follows_barrier`: whether it has completed the barrier of the
+    /// immediately preceding epoch.
     fn is_clean(&self, follows_barrier: bool) -> bool {
         let mut requests = self.wanted.requests().chain(self.forwards.requests());
         (follows_barrier || self.slots.unswept().is_empty()) && !requests.any(|p| p.request().again)

@@ -1,4 +1,5 @@
-//! What a driver may ask between two steps. A query changes nothing, so it sees a slot as it is, even before the sweep has reached it.
+//! Read-only queries for the driver, between two steps. A query changes nothing, so it sees a slot
+//! as it is, even before the sweep has reached it.
 
 use super::Engine;
 use crate::protocol::blob::Blob;
@@ -25,18 +26,18 @@ impl Engine {
         self.cx.barrier.is_done_sent()
     }
 
-    /// Whether [`Input::Heal`](super::super::Input::Heal) has something to do: keys to look at after an install, or copies to
-    /// send for the first time.
+    /// Whether [`Input::Heal`](super::super::Input::Heal) has work to do: keys to sweep after an
+    /// install, or copies to send for the first time.
     pub fn is_healing(&self) -> bool {
         self.slots.is_healing()
     }
 
-    /// Whether this part wants a new view with the same members, so that blanks can go.
+    /// Whether this shard wants a new view with the same members, so that it can drop tombstones.
     pub fn wants_view(&self) -> bool {
         self.slots.wants_view(&self.cx)
     }
 
-    /// Whether suspects wait, or the last one may still end its node.
+    /// Whether requests wait on probation, or the last one sent may still crash its node.
     pub fn has_suspects(&self) -> bool {
         self.suspects.is_busy(&self.forwards, self.cx.tick)
     }
@@ -46,7 +47,7 @@ impl Engine {
         leave::is_quiet(&self.books, &self.wanted)
     }
 
-    /// How many bytes of requests, replies and messages wait here.
+    /// The bytes of all pending requests, replies and parked messages.
     pub fn held_bytes(&self) -> usize {
         self.books.bytes() + self.parked.bytes()
     }
@@ -56,23 +57,24 @@ impl Engine {
         self.slots.bytes()
     }
 
-    /// How many servers this part has, owned or copied.
+    /// How many actors this shard has, owned or copied.
     pub fn servers(&self) -> usize {
         self.slots.servers()
     }
 
-    /// Counts the servers of this part by their roles.
+    /// Counts the slots of this shard by role.
     pub fn holdings(&self) -> Holdings {
         self.slots.holdings()
     }
 
-    /// The keys that this node owns, in no order: to sort millions would take long.
+    /// The keys that this node owns, unordered: sorting millions of keys would be slow.
     pub fn owned_keys(&self) -> impl Iterator<Item = Key> {
         let slots = self.slots.unswept().unsorted();
         slots.filter_map(|(key, slot)| slot.as_own().map(|_| key))
     }
 
-    /// Reads the memory that the next steps with these keys will need; see [`PREFETCHED`](super::super::PREFETCHED).
+    /// Prefetches the memory that the next steps with these keys will need; see
+    /// [`PREFETCHED`](super::super::PREFETCHED).
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
         self.slots.prefetch(keys);
     }
@@ -105,21 +107,25 @@ impl Engine {
         self.own(key).map(|own| (own.gen_, own.ver, &own.data))
     }
 
-    /// The version of `key` from which its server may answer reads by itself. This is the latest version, if this node owns the
-    /// key, all keepers have that version, and no reply waits for them.
+    /// The version of `key` from which its actor may answer reads by itself. This is the latest
+    /// version, if this node owns the key, all keepers have that version, and no reply waits for
+    /// them.
     pub fn settled_at(&self, key: &Key) -> Option<u64> {
         owner::settled_at(&self.cx, self.own(key)?)
     }
 
-    /// The version of a server that all its keepers have. None if this node does not own the server in that generation.
+    /// The version of an actor that all its keepers have. None if this node does not own the actor
+    /// in that generation.
     pub fn backed_up(&self, key: &Key, gen_: Epoch) -> Option<u64> {
         let own = self.own(key).filter(|own| own.gen_ == gen_)?;
-        // A sole active member has no keepers. Nor has it any in the next view, until the sweep comes to this key.
+        // A sole active member has no keepers. In the next view it still has none, until the sweep
+        // reaches this key.
         let lacks_keepers = own.keepers.is_empty() && self.cx.layout.backups() > 0;
         Some(own.acked().filter(|_| !lacks_keepers).unwrap_or(0))
     }
 
-    /// Whether the server of `key` can go to rest now: it has nothing to do, and its keepers have its state.
+    /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its
+    /// state.
     pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
         rest::may_rest(&self.cx, &self.slots, &self.leave, key, gen_)
     }
@@ -137,7 +143,7 @@ impl Engine {
         self.moves.is_draining(key)
     }
 
-    /// Whether the actor of `key` has handled and answered all requests, and does not move.
+    /// Whether the actor of `key` has handled and answered all requests, and is not moving.
     pub fn is_idle(&self, key: &Key) -> bool {
         let is_idle = |own: &Own| own.running.is_empty() && own.waiting.is_empty();
         self.own(key).is_some_and(is_idle) && !self.is_moving(key)
@@ -149,28 +155,30 @@ impl Engine {
             .is_some_and(|own| own.may_lack_copies && own.acked().is_none())
     }
 
-    /// How many places the table of slots has.
+    /// The number of buckets in the slot table.
     pub fn places(&self) -> usize {
         self.slots.unswept().places()
     }
 
-    /// The actor type and the encoded snapshot in this place of the table.
+    /// The actor type and the serialized snapshot in this bucket of the table.
     pub fn snapshot_at(&self, place: usize) -> Option<(Kind, &[u8])> {
         let (key, slot) = self.slots.unswept().content_at(place)?;
         Some((key.kind(), slot.data()))
     }
 
-    /// The time for which the server is called now. It is the time that the server knows, even if a wrong clock has set it.
+    /// The due time of the timer that fires now. This is the time that the actor has stored, even
+    /// if a wrong clock has set it.
     pub fn time_of(&self, key: &Key, now: u64) -> u64 {
         timers::time_of(&self.slots, key, now)
     }
 
-    /// The copy of `key` that `to` lacks now. None if `to` has it, or need not keep it any more.
+    /// The copy of `key` that `to` lacks now. None if `to` has it, or no longer needs to keep it.
     pub fn copy_of(&self, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
         self.slots.copy_of(&self.cx, key, to)
     }
 
-    /// What has changed in this copy since the version that the peer has. None if the whole state should be sent.
+    /// The delta between this copy and the version that the peer has. None if the whole state
+    /// should be sent.
     pub(crate) fn patch_of(
         &self,
         (key, peer): (&Key, &NodeId),

@@ -1,4 +1,4 @@
-//! Has each message of a peer checked, and passes it to its rule.
+//! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
 use crate::protocol::engine::books::Origin;
@@ -10,7 +10,7 @@ use crate::protocol::engine::slots::{PREFETCHED, Slot};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {
-    /// Takes the step of an [`Input::Message`](super::super::Input::Message).
+    /// Handles an [`Input::Message`](super::super::Input::Message).
     pub fn receive(
         &mut self,
         leased: bool,
@@ -23,8 +23,9 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes a Put or a Hold of the installed epoch, as `receive` does. Returns whether we keep the copy. The caller
-    /// acknowledges many copies together: an acknowledgement for each would double the traffic.
+    /// Handles a Put or a Hold of the installed epoch, as `receive` does. Returns whether we keep
+    /// the copy. The caller batches the acknowledgements: one for each copy would double the
+    /// traffic.
     pub fn keep(
         &mut self,
         from: &NodeId,
@@ -56,8 +57,8 @@ impl Engine {
         })
     }
 
-    /// Takes the acknowledgement of many copies that `from` keeps in the installed epoch. Each copy is a key, whether it is a
-    /// Hold, its generation and its version.
+    /// Handles a batched acknowledgement of copies that `from` keeps in the installed epoch. Each
+    /// entry has the key, whether the copy is a Hold, its generation and its version.
     pub fn kept(
         &mut self,
         leased: bool,
@@ -79,9 +80,10 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes a patch of the installed epoch. Returns whether we keep the copy.
+    /// Handles a patch of the installed epoch. Returns whether we keep the copy.
     pub(crate) fn patch(&mut self, from: &NodeId, patch: &Patch, out: &mut dyn Effects) -> bool {
-        // No view changes the version or the state of a record.
+        // A view change alters neither the version nor the state of a record, so the key need not
+        // be swept.
         let rec = self.slots.unswept().get(&patch.key).and_then(Slot::as_rec);
         let Some(data) = rec.and_then(|rec| patch.apply_to(rec)) else {
             return false;
@@ -90,7 +92,7 @@ impl Engine {
         self.keep(from, patch.key.borrowed(), copied, out)
     }
 
-    /// Takes a message of any epoch.
+    /// Handles a message of any epoch.
     pub(super) fn message(
         &mut self,
         leased: bool,
@@ -110,7 +112,7 @@ impl Engine {
         }
     }
 
-    /// The table of which rule takes which message.
+    /// Dispatches a validated message to its rule.
     fn dispatch(
         &mut self,
         leased: bool,
@@ -189,7 +191,8 @@ impl Engine {
                 token,
                 request,
             } => {
-                // No hint: if we do not own the key, we ask its home. Hints must not send requests in circles.
+                // No hint: if we do not own the key, we ask its home. Hints must not cause
+                // forwarding loops.
                 self.accept(key, Origin::Peer(from.clone(), token), request, None, out);
             }
             Msg::Reply { token, answer } => self.reply(from, token, answer, out),
@@ -210,7 +213,8 @@ impl Engine {
                     self.inquiries.end(&key);
                 }
             }
-            // It is for one view, and this is another one: the owner sends the copy again.
+            // A patch is valid in one view only, and this is another view: the owner retransmits
+            // the copy.
             Msg::Patch(patch) => {
                 self.touch(&patch.key, out);
             }
@@ -242,12 +246,12 @@ impl Engine {
                 self.touch(&key, out);
                 self.moves.reserve(key, to, self.cx.tick);
             }
-            // The checks refuse it.
+            // Validation has rejected this message.
             Msg::NotKnown(_) => {}
         }
     }
 
-    /// Takes the answer to a request that we forwarded, and passes it on to the client.
+    /// Handles the answer to a request that we forwarded, and passes it on to the client.
     fn reply(&mut self, from: &NodeId, token: u64, answer: Answer, out: &mut dyn Effects) {
         let (cx, forwards) = (&self.cx, &mut self.forwards);
         if let Answer::Elsewhere(owner) = answer {

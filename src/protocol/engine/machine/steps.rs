@@ -1,4 +1,4 @@
-//! Passes each input to its rule.
+//! Dispatches each input to its rule.
 
 use super::Engine;
 use crate::protocol::blob::Blob;
@@ -12,12 +12,13 @@ use crate::protocol::engine::timers::{self, Due};
 use crate::protocol::engine::{owner, rest, server, suspects};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// How many ticks a message may stay unanswered before it is sent again.
+/// The retransmission timeout: for how many ticks a message may stay unanswered before it is sent
+/// again.
 const RESEND_AFTER: u64 = 2;
 
 impl Engine {
-    /// Takes one step. `leased`: whether this node may answer clients right now, as a member of the view that this part
-    /// has installed.
+    /// Handles one input. `leased`: whether this node may answer clients right now, as a member of
+    /// the view that this shard has installed.
     pub fn handle(&mut self, leased: bool, input: Input, out: &mut dyn Effects) {
         match input {
             Input::Request {
@@ -88,8 +89,8 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes the step of an [`Input::Request`]. This input and the ones below are frequent, so that callers pass their fields
-    /// directly and need not build an [`Input`].
+    /// Handles an [`Input::Request`]. This input and the ones below are frequent, so callers pass
+    /// their fields directly and need not build an [`Input`].
     pub fn ask(
         &mut self,
         token: u64,
@@ -102,7 +103,8 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// As [`ask`](Self::ask), for a request of a server that lives here: also when this node is about to leave.
+    /// As [`ask`](Self::ask), for a request from an actor on this node. It is accepted even if this
+    /// node is about to leave.
     pub fn ask_inside(
         &mut self,
         token: u64,
@@ -115,7 +117,8 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes in a call that lost nodes may have died with. The driver makes it, as for any timer.
+    /// Accepts, on probation, the call of a timer that may have crashed lost nodes. The driver
+    /// makes the call, as for any timer.
     pub fn ask_suspect(
         &mut self,
         token: u64,
@@ -127,7 +130,8 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes the outcome of a request that a client of this node sent to the server directly, not through this part.
+    /// Handles the outcome of a request that a local client sent to the actor directly, bypassing
+    /// this shard.
     pub fn served(
         &mut self,
         leased: bool,
@@ -145,7 +149,7 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Takes the step of an [`Input::Ran`]. `gen_` is the generation of the server.
+    /// Handles an [`Input::Ran`]. `gen_` is the generation of the actor.
     pub fn ran(
         &mut self,
         leased: bool,
@@ -160,7 +164,8 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// A server has answered a request before its turn, which it had not begun to handle, and changed nothing.
+    /// Handles a reply that an actor gave before the request's turn. The actor had not begun to
+    /// handle the request, and changed nothing.
     pub fn answered_early(
         &mut self,
         (key, gen_): (&Key, Epoch),
@@ -175,13 +180,14 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Replaces the state of a server by one that has the same version, and remembers more requests. They changed nothing, so
-    /// the keepers need not know them yet. Returns false, and changes nothing, if the server has another version.
+    /// Replaces the snapshot of an actor by one with the same version and more requests in its
+    /// dedup window. Those requests changed nothing, so the keepers do not need them yet. Returns
+    /// false, and changes nothing, if the actor has another version.
     pub fn remember(&mut self, (key, gen_): (&Key, Epoch), ver: u64, data: Blob) -> bool {
         self.slots.remember(key, gen_, ver, data)
     }
 
-    /// The servers whose time has come, and whose home this node is. `now` is in milliseconds since 1970.
+    /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
     pub fn due_timers(&mut self, now: u64) -> Vec<Due> {
         timers::due(
             &self.cx,
@@ -192,17 +198,20 @@ impl Engine {
         )
     }
 
-    /// Notes that the connection to a peer has ended: until a peer is connected, it gets no requests.
+    /// Records that the connection to a peer has ended. That peer is assumed to receive no requests
+    /// until any peer connects.
     pub fn unlinked(&mut self, peer: &NodeId) {
         self.forwards.unlinked(peer);
     }
 
-    /// Notes, just before the install of a view, which nodes are not in it because they handed over and left.
+    /// Records, just before a view is installed, which nodes are missing from it because they left
+    /// gracefully.
     pub fn note_leavers(&mut self, left: Vec<NodeId>) {
         self.suspects.note_leavers(left);
     }
 
-    /// Ends this part. Returns the tokens of all local requests, and whether each of them may have been carried out.
+    /// Consumes the engine. Returns the tokens of all local requests, each with whether the request
+    /// may have been executed.
     pub fn dissolve(self) -> Vec<(u64, bool)> {
         let unstarted = |pending: &Pending| Some((pending.token()?, pending.request().again));
         let started = |pending: &Pending| Some((pending.token()?, true));
@@ -219,7 +228,7 @@ impl Engine {
         tokens
     }
 
-    /// Takes in a request of a client of this node, unless the node is about to leave.
+    /// Accepts the request of a local client, unless this node is about to leave.
     fn admit(
         &mut self,
         key: Key,
@@ -235,7 +244,8 @@ impl Engine {
         self.accept(key, Origin::Local(token), request, hint, out);
     }
 
-    /// Passivates an actor if it may. If it is to move, sends its requests after it.
+    /// Passivates an actor if that is allowed. If the actor is moving, routes its deferred requests
+    /// to the target.
     fn rest(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
         let (cx, slots) = (&self.cx, &mut self.slots);
         let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
@@ -248,7 +258,8 @@ impl Engine {
         }
     }
 
-    /// Takes the news about memory. Reads may have waited for a keeper that is full now, and copies for one that has room again.
+    /// Handles an update of the members' memory status. Reads may have waited for a keeper that is
+    /// now full, and copies for one that has room again.
     fn set_room(&mut self, leased: bool, room: Room, out: &mut dyn Effects) {
         let before = std::mem::replace(&mut self.cx.room, room.above(self.slots.bytes())).refusing;
         let now = &self.cx.room.refusing;
@@ -260,7 +271,8 @@ impl Engine {
         }
     }
 
-    /// Drops the request or the question of a client that gave up, unless a server of this node has it.
+    /// Drops a request or a query that its client has cancelled, unless a running actor of this
+    /// node has it.
     fn cancel(&mut self, key: Swept<'_>, token: u64, out: &mut dyn Effects) {
         self.locator().close(token);
         let (forwarded, returned) = self.forwards.withdraw(&self.cx, token, out).unzip();
@@ -274,8 +286,8 @@ impl Engine {
         self.trials().take_back(returned.unwrap_or_default(), out);
     }
 
-    /// Rejects all requests that have not started, since this node does not serve. Those of peers are dropped without an
-    /// answer: the peers send them again.
+    /// Rejects all requests that have not started, since this node does not serve. Requests of
+    /// peers are dropped without an answer: the peers retransmit them.
     fn refuse(&mut self, out: &mut dyn Effects) {
         self.trials().refuse(out);
         self.router().drop_requests_of_peers();
@@ -290,7 +302,8 @@ impl Engine {
         self.censuses.refuse(out);
     }
 
-    /// Has each rule send again what has not been acknowledged or answered for `age` ticks.
+    /// Makes each rule retransmit the messages that have had no acknowledgement or answer for `age`
+    /// ticks.
     fn resend(&mut self, leased: bool, age: u64, out: &mut dyn Effects) {
         if let Some(put_by) = self.cx.tick.checked_sub(age) {
             self.revisit_lagging(leased, Some(put_by), out);

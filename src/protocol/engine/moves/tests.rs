@@ -6,7 +6,7 @@ use crate::protocol::engine::{Input, Msg};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
 
-/// A view of a, b and c, which all know the rules for moves.
+/// A view of a, b and c, which all support moves.
 fn sharing(epoch: u64) -> View {
     let mut view = view(epoch, &["a@h", "b@h", "c@h"]);
     view.members
@@ -15,7 +15,7 @@ fn sharing(epoch: u64) -> View {
     view
 }
 
-/// The owner a, which is told to move its actor to c before the keeper has the latest version.
+/// The owner a, which is asked to move its actor to c before the keeper has the latest version.
 fn draining(view: View) -> Fixture {
     let mut part = Fixture::in_view("a@h", view, ranked(&["a@h", "b@h", "c@h"]));
     part.ask(1, request(1));

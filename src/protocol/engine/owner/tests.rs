@@ -73,7 +73,7 @@ fn what_a_server_remembers_belongs_to_one_version() {
 fn a_retry_of_an_unacked_operation_waits_for_that_ack() {
     let mut part = Fixture::owner_of_an_unacked_version();
     part.ask(2, request(1));
-    // The server remembers the request and its reply.
+    // The actor remembers the request and its reply.
     assert_eq!(answers(&part.ran("one", None)), []);
     assert_eq!(
         answers(&part.acked("b@h", 1)),
@@ -157,7 +157,7 @@ fn a_server_can_answer_a_request_before_its_turn() {
         part.engine
             .answered_early(server, &request, no, &mut answered);
     }
-    // Nobody knows how the first try of the last one ended.
+    // The outcome of the last request's first attempt is unknown.
     assert_eq!(answers(&answered), [reply(2, "no"), (3, Answer::Unknown)]);
     part.ran("one", None);
     assert_eq!(answers(&part.acked("b@h", 0)), [reply(1, "one")]);

@@ -13,7 +13,7 @@ const FIVE: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 /// The ranking of a key whose first two members go missing.
 const ON_THE_MISSING: [&str; 5] = ["d@h", "e@h", "a@h", "b@h", "c@h"];
 
-/// The view that follows that of all five.
+/// The view that follows the view of all five members.
 fn outage() -> View {
     let absent = |name| Absent {
         life: id(name),

@@ -1,4 +1,4 @@
-//! Tests how a server goes to rest, and comes back.
+//! Tests how an actor is passivated, and activated again.
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg};
@@ -50,7 +50,7 @@ fn the_home_hands_out_what_rests_when_it_has_heard_so() {
     part.put("c@h", 1, 1, "1");
     assert_eq!(part.claimed("c@h"), []);
     part.hear("c@h", part.hold(1, 2, "1"));
-    // A Put from before the rest arrives late, and is not acknowledged.
+    // A Put from before the passivation arrives late, and is not acknowledged.
     assert_eq!(part.put("c@h", 1, 1, "1"), []);
     let effects = part.claimed("b@h");
     assert!(matches!(

@@ -7,7 +7,7 @@ use crate::protocol::part::{Backup, Change};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
 
-/// Tells the shard that these members refuse copies. So they are full, too.
+/// Reports to the shard that these members refuse copies. So they are full, too.
 fn refuse(part: &mut Fixture, names: &[&str]) -> Vec<Effect> {
     let ids = Vec::from_iter(names.iter().map(|name| id(name)));
     let room = Room {

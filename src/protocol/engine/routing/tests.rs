@@ -70,7 +70,7 @@ fn a_hint_saves_the_question_to_the_home() {
         sent_to("b@h", &effects)[..],
         [Msg::Forward { .. }]
     ));
-    // A hint that names this node itself, or a node that is no member, is ignored.
+    // A hint that names this node itself, or a node that is not a member, is ignored.
     for (token, hint) in [(2, "c@h"), (3, "d@h")] {
         let mut part = Fixture::of("c@h");
         let effects = part.ask_with(Some(hint), token, request(token.into()));

@@ -1,4 +1,4 @@
-//! Tests what becomes of requests when their server ends.
+//! Tests what happens to requests when their actor exits.
 
 use crate::protocol::engine::Input;
 use crate::protocol::engine::tests::*;

@@ -1,26 +1,32 @@
-//! A deleted server leaves a record without a state, a *blank*, on the first `backups + 1` nodes of its ranking. The blank
-//! outranks older copies. It is dropped when no older copy can exist, which takes two views:
+//! Garbage collection of tombstones. A deleted actor leaves a record without a state, a
+//! *tombstone*, on the first `backups + 1` nodes of its ranking. The tombstone supersedes older
+//! copies. It is dropped when no older copy can exist, which takes two views:
 //!
 //! ```text
-//!   view e      each node that has the blank when it installs e passes it on to where it belongs
+//!   view e      each node that has the tombstone when it installs e passes it on to its holders
 //!               every member completes the barrier of e: no older copy is left anywhere
-//!   view e + 1  every member says in its `Done` that it is clean: it has nothing left from before e
-//!               each of these nodes drops the blank, and tells the others that keep it
+//!   view e + 1  every member reports in its `Done` that it is clean: it has nothing from before e
+//!               each of these nodes drops the tombstone, and notifies the other holders
 //! ```
 //!
-//! - *No older copy comes late*: messages of e count for nothing in e + 1.
-//! - *No old request comes late.* Only the ring of the blank remembers the requests that the server handled before it was
-//!   deleted. If a node still waits for the answer to a request from before e, its `Done` says so, and nothing is dropped.
-//! - *Nothing newer is dropped*: the record must be the same as in e. A new server of that name has a later generation.
-//! - *It stays for a while*, since it remembers what clients asked of the server: a first try may come minutes after its retry.
-//! - *Views come.* If no node comes or goes, nothing else brings them, so a member that has blanks asks for one from time to time:
-//!   a cluster where a million sessions a day are deleted must not remember them for ever.
-//! - *The others are told.* Otherwise they would pass the blank on to new members, which would pass it back, for ever.
+//! - *No older copy arrives late*: messages of e are void in e + 1.
+//! - *No old request arrives late.* Only the dedup window of the tombstone remembers the requests
+//!   that the actor handled before its deletion. If a node still waits for the answer to a request
+//!   from before e, its `Done` reports that, and nothing is dropped.
+//! - *Nothing newer is dropped*: the record must be the same as in e. A new actor of that name has
+//!   a later generation.
+//! - *A tombstone has a grace period*, since it remembers the requests of clients: a first attempt
+//!   may arrive minutes after its retry.
+//! - *Views keep coming.* The view does not change by itself while no node joins or leaves, so a
+//!   member with tombstones requests a new view periodically. A cluster that deletes a million
+//!   sessions a day must not remember them for ever.
+//! - *The other holders are notified.* Otherwise they would pass the tombstone on to new members,
+//!   which would pass it back, for ever.
 //!
-//! Rule: **Blanks** (rest).
+//! Rule: **Tombstones** (passivation).
 //!
-//! [`Blanks`] owns the notes of which blanks were here at the last two installs. It reads the context, and removes blanks from the
-//! inventory.
+//! [`Blanks`] tracks which tombstones were here at the last two installs. It reads the context, and
+//! removes tombstones from the inventory.
 
 use std::collections::BTreeMap;
 
@@ -33,26 +39,30 @@ use crate::protocol::engine::messages::Msg;
 use crate::protocol::engine::store::table::{Role, Tagged};
 use crate::protocol::types::{Epoch, Key};
 
-/// How many blanks a part drops in one view at most, so that this does not take long. Later views drop the others.
+/// The most tombstones that a shard drops in one view, to bound the pause. Later views drop the
+/// others.
 const DROPPED_MAX: usize = 131_072;
 
-/// The blanks that a part may drop soon.
+/// The tombstones that a shard may drop soon.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Blanks {
-    /// The blanks that were here when this view was installed.
+    /// The tombstones that were here when this view was installed.
     noted_now: BTreeMap<Key, Note>,
-    /// The blanks that were here when the view before was installed, if its barrier is complete here.
+    /// The tombstones that were here when the previous view was installed, if this node completed
+    /// its barrier.
     noted_before: BTreeMap<Key, Note>,
-    /// The tick when this view was installed. 0 if blanks go without a wait.
+    /// The tick at which this view was installed. 0 if there is no grace period.
     since: u64,
-    /// For how many ticks a blank stays at least: as long as clients may try again what they asked of the deleted server.
+    /// The grace period of a tombstone, in ticks: as long as clients may retry their requests to
+    /// the deleted actor.
     stay_ticks: u64,
-    /// The highest version of the blanks that this node dropped while it served alone. Its epoch never ends, and a new server may not have
-    /// the versions of one before.
+    /// The highest version of the tombstones that this node dropped while it served alone. The
+    /// epoch of such a node never ends, and a new actor must not reuse the versions of an earlier
+    /// one.
     dropped_at: u64,
 }
 
-/// A blank that was here when a view was installed.
+/// A tombstone that was here when a view was installed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Note {
     gen_: Epoch,
@@ -70,12 +80,13 @@ impl Blanks {
         self.noted_now.is_empty() && self.noted_before.is_empty()
     }
 
-    /// The version that a new server begins with.
+    /// The initial version of a new actor.
     pub(super) fn first_version(&self) -> u64 {
         self.dropped_at
     }
 
-    /// Notes an install. `follows_barrier`: whether this node has completed the barrier of the epoch just before.
+    /// Records an install. `follows_barrier`: whether this node has completed the barrier of the
+    /// immediately preceding epoch.
     pub(super) fn age(&mut self, tick: u64, follows_barrier: bool) {
         self.noted_before = std::mem::take(&mut self.noted_now);
         if !follows_barrier {
@@ -84,7 +95,7 @@ impl Blanks {
         self.since = if self.stay_ticks > 0 { tick } else { 0 };
     }
 
-    /// Notes a slot that was looked at after an install, if it is a blank.
+    /// Marks a slot that the sweep has visited, if it is a tombstone.
     pub(super) fn note(&mut self, key: &Key, slot: &Slot) {
         if let Some(note) = self.note_of(slot)
             && self.noted_now.len() < DROPPED_MAX
@@ -94,12 +105,13 @@ impl Blanks {
         }
     }
 
-    /// Whether this part wants a new view with the same members, so that blanks can go.
+    /// Whether this shard wants a new view with the same members, so that it can drop tombstones.
     pub(super) fn wants_view(&self, cx: &Context, inventory: &Inventory) -> bool {
         cx.barrier.is_complete() && self.is_time(cx.tick) && self.all(inventory).next().is_some()
     }
 
-    /// Drops old blanks of a node that serves alone. It needs no views: nobody else has copies or requests.
+    /// Drops the old tombstones of a node that serves alone. This needs no views: no other node has
+    /// copies or requests.
     pub(super) fn drop_alone(&mut self, cx: &Context, inventory: &mut Inventory) {
         if cx.layout.backups() > 0 || cx.layout.view().members.len() > 1 || !self.is_time(cx.tick) {
             return;
@@ -112,7 +124,8 @@ impl Blanks {
         self.noted_now = self.all(inventory).take(DROPPED_MAX).collect();
     }
 
-    /// Drops the blanks that were noted in the view before, if every member is clean. Runs when the barrier is complete.
+    /// Drops the tombstones that were marked in the previous view, if every member is clean. Runs
+    /// when the barrier is complete.
     pub(super) fn drop_old(
         &mut self,
         cx: &Context,
@@ -139,28 +152,29 @@ impl Blanks {
         }
     }
 
-    /// Wipes what no later step depends on.
+    /// Clears the state that no later step depends on, for the model checker.
     pub(super) fn forget_history(&mut self) {
         if self.is_empty() {
             self.since = 0;
         }
     }
 
-    /// None if the slot is no blank, or may not be dropped.
+    /// None if the slot is not a tombstone, or must not be dropped.
     fn note_of(&self, slot: &Slot) -> Option<Note> {
         let rec = slot.as_rec()?;
         let (gen_, ver, since) = (rec.gen_, rec.ver, self.since);
-        // Version 0: there never was a server, only a claim whose sender was lost. These few records stay.
+        // Version 0: the actor never existed, there was only a claim whose sender was lost. These
+        // few records stay.
         (slot.role() == Role::Blank && ver > 0).then_some(Note { gen_, ver, since })
     }
 
-    /// Whether blanks have had time to grow old since the install, or since this was last true.
+    /// Whether a grace period has just elapsed, since the install or since this was last true.
     fn is_time(&self, tick: u64) -> bool {
         let age = tick - self.since;
         age > 0 && self.stay_ticks > 0 && age.is_multiple_of(self.stay_ticks)
     }
 
-    /// The blanks that may be dropped one day.
+    /// The tombstones that may eventually be dropped.
     fn all(&self, inventory: &Inventory) -> impl Iterator<Item = (Key, Note)> {
         let table = inventory.table();
         let blank = |place: &usize| matches!(table.role_at(*place), Some((_, Role::Blank)));
@@ -171,7 +185,7 @@ impl Blanks {
     }
 }
 
-/// Drops a blank; false if there is none of that version.
+/// Drops a tombstone. Returns false if there is none with this version.
 pub(super) fn erase(inventory: &mut Inventory, key: &Key, gen_: Epoch, ver: u64) -> bool {
     let is_it = |slot: &Slot| {
         let Slot::Rec(rec) = slot else { return false };

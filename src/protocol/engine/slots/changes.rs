@@ -1,17 +1,20 @@
-//! Remembers which slots the disk lacks, and copies them into its cuts.
+//! Tracks the dirty slots, whose latest version is not on disk, and copies them into incremental
+//! checkpoints.
 //!
 //! ```text
-//!   a slot changes ──▶ marked ──── the next cut ──▶ its latest version, once
-//!   a slot is dropped ──▶ held ─── a cut that releases it ──▶ removed from the disk
+//!   a slot changes ──▶ dirty ───── the next checkpoint ──▶ its latest version, once
+//!   a slot is dropped ──▶ held ─── a checkpoint that releases it ──▶ removed from the disk
 //! ```
 //!
-//! Rule: **Changes** (disks).
+//! Rule: **Dirty records** (durability).
 //!
-//! A change costs a mark in the slot, and the hash of its key in a list. So a busy server is written once in each cut, and a disk that
-//! hangs makes no list longer than the table. A slot that is dropped while it is marked leaves its last version behind: its disk has to
-//! keep the record for a while, see `disks/settling.rs`.
+//! A change costs a dirty flag in the slot, and the hash of its key in a list. So writes are
+//! coalesced: a busy actor is written once per checkpoint, and a hung disk makes no list longer
+//! than the table. A slot that is dropped while dirty leaves its final version behind, since the
+//! disk must keep the record for a while: see `disks/settling.rs`.
 //!
-//! [`Changes`] owns the lists. It reads the table, and removes the marks that it has written.
+//! [`Changes`] owns the lists. It reads the table, and clears the dirty flags of the slots that it
+//! has written.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -24,80 +27,85 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::store::table::Table;
 use crate::protocol::types::{Epoch, Key, Kind};
 
-/// How many slots one step of a cut looks at. Clients get their turn between two steps.
+/// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
+/// steps.
 const AT_ONCE: usize = 16 * PREFETCHED;
 
-/// In a walk, so many bytes of a record count as one step.
+/// During compaction, this many bytes of a record count as one step.
 const STEP_BYTES: usize = 128;
 
-/// The most bytes that dropped slots may take here. Beyond that they are forgotten, and the disk needs a rewrite.
+/// The most bytes that dropped slots may take here. Beyond that they are forgotten, and the disk
+/// needs a compaction.
 const DROPPED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Takes the records of a cut.
+/// Receives the records of a checkpoint.
 pub trait Records {
     /// Adds the latest version of a record.
     fn put(&mut self, kind: Kind, name: &str, gen_: Epoch, ver: u64, data: &[u8]);
 
-    /// Notes that a record is removed.
+    /// Records the removal of a key.
     fn remove(&mut self, kind: Kind, name: &str);
 
     /// Whether these records should be written before more are added.
     fn is_full(&self) -> bool;
 }
 
-/// The share of a rewrite that one cut has.
+/// One checkpoint's share of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Walk {
-    /// The cut with which the rewrite began. A part begins its walk again when this changes.
+    /// The checkpoint with which the compaction began. A shard restarts its walk through the table
+    /// when this changes.
     pub since: u64,
-    /// How many places of the table the cut looks at. A large record counts as several.
+    /// How many buckets of the table the checkpoint visits. A large record counts as several.
     pub steps: usize,
 }
 
-/// How a part has ended a cut.
+/// The result of a shard's checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct CutEnd {
-    /// Whether the part has written all its records for the rewrite.
+    /// Whether the shard has written all its records for the compaction.
     pub has_walked: bool,
-    /// The first cut whose dropped records are still on the disk.
+    /// The first checkpoint whose dropped records are still on the disk.
     pub oldest_held: Option<u64>,
-    /// Whether the part has forgotten which records it has dropped. Only a rewrite removes these.
+    /// Whether the shard has forgotten which records it dropped. Only a compaction removes those
+    /// from the disk.
     pub has_lost_track: bool,
 }
 
-/// What the disk lacks of a part.
+/// The changes of a shard that are not on disk yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Changes {
-    /// The hashes of the slots that were marked since the last cut began.
+    /// The hashes of the slots that became dirty since the last checkpoint began.
     marked: Vec<u64>,
-    /// The last versions of marked slots that were dropped.
+    /// The final versions of the slots that were dropped while dirty.
     last_words: VecDeque<(Key, Epoch, u64, Blob)>,
-    /// The keys that were dropped since the last cut began.
+    /// The keys that were dropped since the last checkpoint began.
     dropped: Vec<Key>,
-    /// The keys that were dropped before each cut, and that no cut has released yet.
+    /// The keys that were dropped before each checkpoint, and that no checkpoint has released yet.
     held: VecDeque<(u64, Vec<Key>)>,
     dropped_bytes: usize,
     retained: Retained,
     has_lost_track: bool,
     cut: Cutting,
-    /// The rewrite that the walk belongs to, the next place, and the `moves` of the table at its first place.
+    /// The compaction that the walk belongs to, the next bucket, and the table's `moves` at the
+    /// first bucket.
     walked: (u64, Option<usize>, u32),
 }
 
-/// What is left of the cut that is under way.
+/// The remaining work of the current checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Cutting {
     number: u64,
     marked: Vec<u64>,
     released: Vec<Key>,
-    /// The keys that were dropped once more, and are not released.
+    /// The keys that were dropped again, and are not released.
     dropped_again: BTreeSet<Key>,
     steps: usize,
     off_disk: Vec<Kind>,
 }
 
 impl Changes {
-    /// Marks a slot whose key has that hash. `is_marked` is its mark.
+    /// Marks the slot with this key hash as dirty. `is_marked` is its dirty flag.
     #[inline]
     pub(super) fn mark(&mut self, hash: u64, is_marked: &mut bool) {
         if !std::mem::replace(is_marked, true) {
@@ -105,7 +113,7 @@ impl Changes {
         }
     }
 
-    /// Notes that a slot was dropped.
+    /// Records that a slot was dropped.
     pub(super) fn drop_slot(&mut self, key: &Key, slot: &Slot) {
         if slot.is_marked() {
             let (gen_, ver) = slot.version();
@@ -128,7 +136,8 @@ impl Changes {
         &mut self.retained
     }
 
-    /// Begins the cut of that number. It takes over what is left of the cut before.
+    /// Begins the checkpoint with this number. It inherits the remaining work of the previous
+    /// checkpoint.
     pub(super) fn begin(
         &mut self,
         table: &Table<Slot>,
@@ -140,7 +149,7 @@ impl Changes {
         let cut = &mut self.cut;
         cut.marked.append(&mut self.marked);
         if cut.marked.len() > 2 * table.len() + AT_ONCE {
-            // The disk takes nothing, and slots have come and gone meanwhile.
+            // The disk is stalled, and slots have come and gone meanwhile.
             cut.marked = table.hashes_where(Slot::is_marked);
         }
         if !self.dropped.is_empty() {
@@ -164,18 +173,19 @@ impl Changes {
         }
     }
 
-    /// Whether the cut of that number has begun.
+    /// Whether the checkpoint with this number has begun.
     pub(super) fn is_cutting(&self, number: u64) -> bool {
         self.cut.number == number
     }
 
-    /// Copies the next records of the cut. Returns how it has ended, if nothing is left of it.
+    /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
+    /// finished.
     pub(super) fn copy_next(
         &mut self,
         table: &mut Table<Slot>,
         to: &mut impl Records,
     ) -> Option<CutEnd> {
-        // A key that is back has a later version than its last words.
+        // Final versions go first: a key that has returned has a later version.
         if !self.last_words.is_empty() {
             self.copy_last_words(to);
         } else if !self.cut.marked.is_empty() {
@@ -247,7 +257,7 @@ impl Changes {
     fn walk(&mut self, table: &Table<Slot>, to: &mut impl Records) {
         let (_, next, moves) = &mut self.walked;
         if std::mem::replace(moves, table.moves()) != table.moves() {
-            // The table has moved slots, perhaps to places that we have passed.
+            // The table has rehashed, perhaps moving slots to buckets that we have passed.
             *next = Some(0);
         }
         let from = next.unwrap_or_default();

@@ -1,14 +1,17 @@
-//! What a new view does to one key. An owned key gets the keepers of the view, and those that lack its state must get it. A record
-//! forgets an owner that is gone; without a live, confirmed owner, it must go to the nodes where such records live.
+//! Reconciles one key with a new view. An owned key gets the keepers of that view, and its state
+//! must be replicated to those that lack it. A record forgets an owner that is gone. A record
+//! without a live, confirmed owner must be sent to the nodes that hold ownerless records.
 //!
-//! A node that leaves gives up all its keys, and sends only those whose latest version no keeper has. A keeper that has it treats
-//! its copy as after a crash of the owner: it passes the copy on, and is not done before that is acknowledged. The barrier waits
-//! for this keeper, and the leaver for the barrier. If the keeper is lost before, another view comes, and the leaver looks at its
-//! records again. So the leaver need not send them, which is most of the work of a leave.
+//! A leaving node gives up all its keys, and sends only those whose latest version no keeper has. A
+//! keeper with that version acts as after a crash of the owner: it passes the copy on, and sends
+//! `Done` only after the acknowledgement. The barrier waits for this keeper, and the leaver waits
+//! for the barrier. If the keeper is lost first, the view changes again, and the leaver revisits
+//! its records. So the leaver need not send these keys, which would be most of the work of a leave.
 //!
-//! Rule: **Fit** (views).
+//! Rule: **Reconcile** (views).
 //!
-//! The rule owns no state. It reads the context, and changes the one slot that it is given. When that happens is up to `sweep`.
+//! The rule owns no state. It reads the context, and changes the one slot that it is given. `sweep`
+//! decides when that happens.
 
 use super::slot::{Own, Rec, Slot};
 use crate::protocol::defect::Defect;
@@ -18,29 +21,29 @@ use crate::protocol::engine::store::table::Role;
 use crate::protocol::placement::First;
 use crate::protocol::types::{Key, NodeId};
 
-/// How a key fits a view that was just installed.
+/// The state of a key after it is reconciled with a new view.
 #[derive(Clone, Copy)]
 pub(super) enum Fit {
     /// Its copies are in place.
     Settled,
-    /// Copies of it are missing, but no client waits for them.
+    /// Some of its copies are missing, but no client waits for them.
     Open,
-    /// The key needs more at once.
+    /// The key needs immediate work.
     Urgent(Need),
 }
 
-/// What a key needs at once.
+/// The immediate work that a key needs.
 #[derive(Clone, Copy)]
 pub(super) enum Need {
     /// Clients wait for its copies.
     Copies,
-    /// This node leaves, and must give up the key.
+    /// This node is leaving, and must give up the key.
     HandOver,
     /// The record is dropped at the install: only with a planted defect.
     Removal,
 }
 
-/// Whether the hash and the role of a slot prove that it still fits, after `growth` from a view that it fitted.
+/// Whether the hash and the role of a reconciled slot prove that `growth` does not affect it.
 pub(super) fn is_unaffected(cx: &Context, growth: &Growth, hash: u64, role: Role) -> bool {
     let (placement, backups) = (cx.layout.placement(), cx.layout.backups());
     let keeps = |new: &usize| placement.is_keeper(hash, growth.me, backups, *new);
@@ -51,8 +54,9 @@ pub(super) fn is_unaffected(cx: &Context, growth: &Growth, hash: u64, role: Role
     }
 }
 
-/// Adapts what this node has of a key to the installed view. Also returns whether the slot is a record that does not belong here any
-/// more. `growth` has the new members, if the barrier before was complete and no active member has left.
+/// Reconciles the slot of a key with the installed view. Also returns whether the slot is a surplus
+/// record, which no longer belongs here. `growth` has the new members, if the previous barrier was
+/// complete and no active member has left.
 pub(super) fn adapt(
     cx: &Context,
     growth: Option<&Growth>,
@@ -81,7 +85,7 @@ pub(super) fn record_of_leaver(cx: &Context, own: &Own) -> Rec {
     rec
 }
 
-/// `first`: the nodes where a record of the key would live without an owner.
+/// `first`: the nodes that would hold an ownerless record of the key.
 fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Fit {
     let (placement, me) = (cx.layout.placement(), cx.layout.me());
     if !placement.is_active(me) {
@@ -126,8 +130,8 @@ fn adapt_record(
     if !live || !(rec.confirmed || only_dead || cx.layout.was_home_throughout(key)) {
         rec.owner = None;
     }
-    // With the members of a complete barrier, the copies of a server at rest are in place, or the member that has put it to rest
-    // still sends them.
+    // If the members are those of a complete barrier, the copies of a passivated actor are in
+    // place, or the member that passivated it is still sending them.
     let adds_nobody = |growth: &Growth| growth.new.is_empty() || cx.planted.has(Defect::RestedKept);
     if rec.owner.is_none() && rec.acks.is_none() && growth.is_some_and(adds_nobody) {
         return Fit::Settled;

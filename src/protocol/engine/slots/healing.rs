@@ -1,21 +1,24 @@
-//! Sends copies to where the view wants them, without waiting for calls of clients. A view can need millions of copies. So we
-//! count them, list their keys, and send a few at a time, as the driver has room; clients come first.
+//! Repair (re-replication): sends missing copies to where the view places them, without waiting for
+//! client calls. A view change can require millions of copies. So we count them, list their keys,
+//! and send them in batches whenever the driver has room; clients come first.
 //!
 //! ```text
-//!   install ──▶ open ──Heal──▶ sent ──acknowledged by all──▶ settled; the last one: this node is done
-//!                 ▲             │ ▲
-//!                 └── Linked ───┘ └─ Tick: some of those that are not acknowledged are sent again
+//!   install ──▶ open ──Repair──▶ sent ──acknowledged by all──▶ replicated; the last key: Done
+//!                 ▲               │ ▲
+//!                 └─── Linked ────┘ └─ Tick: some unacknowledged copies are retransmitted
 //! ```
 //!
-//! The slot of a key says whether the key is settled. The lists may still name settled keys. They are bounded, since a full node has no
-//! memory for a list of all its keys. If an unsettled key is left out, a walk through the table finds it again.
+//! The slot of a key records whether the key is under-replicated. The lists may still name keys
+//! that no longer are. The lists are bounded, since a full node has no memory for a list of all its
+//! keys. If an under-replicated key is left out, a walk through the table finds it again.
 //!
-//! A member that refuses copies gets each of them once, since it acknowledges those that it has. After that it gets only a trickle, in
-//! case one was lost.
+//! A member that refuses copies is sent each copy once, since it acknowledges those that it already
+//! has. After that, retransmissions to it are throttled to a trickle, in case a copy was lost.
 //!
-//! Rule: **Healing** (views).
+//! Rule: **Repair** (views).
 //!
-//! [`Healing`] owns the two lists. [`Healer`] also notes acknowledgements in records, and drops a record that has reached its nodes.
+//! [`Healing`] owns the two lists. [`Healer`] also stores acknowledgements in records, and drops a
+//! surplus record that has reached its holders.
 
 use std::collections::VecDeque;
 
@@ -28,35 +31,37 @@ use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::Copied;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// How many keys one `Input::Heal` sends.
+/// The batch size: how many keys one `Input::Heal` sends.
 const HEAL_AT_ONCE: usize = 256;
 
-/// How many keys with missing copies we look at in one tick, to send them again. Only few copies get lost.
+/// How many under-replicated keys one tick checks for retransmission. Few copies get lost.
 const RESENT_AT_A_TICK: usize = 1_024;
 
-/// The most keys that are listed as sent. The sweep and the walk pause while so many are open.
+/// The most keys that are listed as sent. The sweep and the walk pause while this many keys are
+/// queued (backpressure).
 const LISTED_MAX: usize = 16 * RESENT_AT_A_TICK;
 
-/// How many places of the table one step of a walk looks at.
+/// How many buckets of the table one step of a walk visits.
 const WALKED_AT_ONCE: usize = 512;
 
-/// While the list of sent keys does not empty, a walk begins after so many ticks.
+/// If the list of sent keys never empties, a walk begins at this interval, in ticks.
 const WALK_TICKS: u64 = 50;
 
-/// How many bytes are sent again in one tick to members that refuse copies, and what each copy counts besides its state.
+/// The rate limit for retransmissions to members that refuse copies: the bytes per tick, and the
+/// overhead that each copy counts besides its state.
 const TRICKLE_BYTES: (usize, usize) = (64 * 1024, 1024);
 
-/// The copies that this epoch needs and that are not in place yet. After this node has sent its `Done`, only copies of servers that
-/// go to rest are left.
+/// The copies that this epoch needs and that are not in place yet. After this node has sent its
+/// `Done`, only the copies of passivations are left.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Healing {
     /// The keys whose copies were not sent yet.
     open: Vec<Key>,
     /// The keys whose copies were sent.
     sent: VecDeque<Key>,
-    /// The next place of the walk that is under way, and the `moves` of the table when it began.
+    /// The next bucket of the current walk, and the table's `moves` when the walk began.
     walk: Option<(usize, u32)>,
-    /// The bytes of the trickle that the next ticks have yet to pay for.
+    /// The trickled bytes that still count against the rate limit of the next ticks.
     debt: usize,
 }
 
@@ -86,7 +91,8 @@ impl Healing {
         *self = Self::default();
     }
 
-    /// Wipes what no later step depends on. `unsettled` is the only key, if it lacks copies.
+    /// Clears the state that no later step depends on, for the model checker. `unsettled` is the
+    /// only key, if it lacks copies.
     pub(super) fn forget_history(&mut self, unsettled: Option<&Key>) {
         let sent = unsettled.filter(|_| self.open.is_empty());
         (self.sent, self.debt) = (sent.into_iter().cloned().collect(), 0);
@@ -100,7 +106,7 @@ impl Healing {
     }
 }
 
-/// The healing, with all that it may touch.
+/// The repair rule, with everything that it may touch.
 pub(super) struct Healer<'a> {
     pub(super) cx: &'a Context,
     pub(super) healing: &'a mut Healing,
@@ -121,15 +127,15 @@ impl Healer<'_> {
         }
     }
 
-    /// Sends some unacknowledged copies again; those of an owner only if its last Put is `age` ticks old. `has_sent_all`: whether
-    /// each copy was sent once.
+    /// Retransmits some unacknowledged copies; those of an owned key only if its last Put is `age`
+    /// ticks old. `has_sent_all`: whether each copy was sent once.
     pub(super) fn resend(&mut self, age: u64, has_sent_all: bool, out: &mut dyn Effects) {
         let tick = self.cx.tick;
         if has_sent_all && (self.healing.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
             self.healing.begin_walk(self.inventory);
         }
         self.healing.debt = self.healing.debt.saturating_sub(TRICKLE_BYTES.0);
-        // The owner itself sends the keys that lag again.
+        // The replication rule itself retransmits the lagging keys.
         let is_due = |own: &Own| !own.listed.lags && own.put_at + age <= tick;
         let count = self.healing.sent.len().min(RESENT_AT_A_TICK);
         let sent: Vec<Key> = self.healing.sent.drain(..count).collect();
@@ -147,7 +153,8 @@ impl Healer<'_> {
         }
     }
 
-    /// Sends an unsettled record to the nodes that have not acknowledged it, and lists it as sent.
+    /// Sends an under-replicated record to the nodes that have not acknowledged it, and lists it as
+    /// sent.
     pub(super) fn send_holds(&mut self, key: &Key, out: &mut dyn Effects) {
         let rec = self.inventory.table().get(key).and_then(Slot::as_rec);
         let Some(acks) = rec.and_then(|rec| rec.acks) else {
@@ -161,7 +168,7 @@ impl Healer<'_> {
         self.list_as_sent(key);
     }
 
-    /// Notes that `from` has a copy that this node passed on.
+    /// Records that `from` has a copy that this node passed on.
     pub(super) fn hold_ack(&mut self, from: &NodeId, key: &Key, gen_: Epoch, ver: u64) {
         let Some(Stored::Rec(mut rec)) = self.inventory.stored(key.borrowed()) else {
             return;
@@ -182,8 +189,8 @@ impl Healer<'_> {
         }
     }
 
-    /// Notes that all copies of a record are in place, and drops the record if it does not belong here. Until the barrier is
-    /// complete, no record is surplus.
+    /// Records that all copies of a record are in place, and drops the record if it does not belong
+    /// here. Until the barrier is complete, no record is surplus.
     pub(super) fn settle_record(&mut self, key: &Key) {
         if let Some(Stored::Rec(mut rec)) = self.inventory.stored(key.borrowed())
             && rec.acks.is_some()
@@ -196,7 +203,8 @@ impl Healer<'_> {
         }
     }
 
-    /// Sends the missing copies of a key, those of an owner only if they are due. Lists the key as sent while copies are missing.
+    /// Sends the missing copies of a key; those of an owned key only if they are due. Lists the key
+    /// as sent while copies are missing.
     fn send_copies(&mut self, key: &Key, is_due: impl Fn(&Own) -> bool, out: &mut dyn Effects) {
         let Some(mut own) = self.inventory.owned(key) else {
             return self.send_holds(key, out);
@@ -216,13 +224,13 @@ impl Healer<'_> {
         }
     }
 
-    /// Lists the unsettled keys in the next places of the walk.
+    /// Lists the under-replicated keys in the next buckets of the walk.
     fn walk(&mut self) {
         let Some((next, moves)) = self.healing.walk else {
             return;
         };
         let table = self.inventory.table();
-        // The table may have moved slots to places that the walk has passed.
+        // A rehash may have moved slots to buckets that the walk has passed.
         let next = if moves == table.moves() { next } else { 0 };
         let end = table.places().min(next + WALKED_AT_ONCE);
         self.healing.walk = (end < table.places()).then_some((end, table.moves()));
@@ -270,14 +278,14 @@ pub(super) fn copy_for<'a>(
     }
 }
 
-/// The nodes that a record belongs to and that have not acknowledged it.
+/// The holders of a record that have not acknowledged it.
 fn missing<'a>(cx: &'a Context, key: &Key, acks: Acks) -> impl Iterator<Item = &'a NodeId> {
     let ranked = holders(cx, key).enumerate();
     let missing = ranked.filter(move |(rank, id)| *id != cx.layout.me() && acks & 1 << rank == 0);
     missing.map(|(_, id)| id)
 }
 
-/// The nodes that a record without an owner belongs to.
+/// The nodes that should hold an ownerless record.
 fn holders<'a>(cx: &'a Context, key: &Key) -> impl Iterator<Item = &'a NodeId> {
     let only_home = cx.planted.has(Defect::NoOrphanCopy);
     let backups = if only_home { 0 } else { cx.layout.backups() };

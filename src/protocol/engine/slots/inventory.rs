@@ -1,8 +1,8 @@
-//! The table of slots, with all that is derived from it: the number of keys that lack copies, the keys that lag, the timers, and
-//! what the disk lacks.
+//! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
+//! lagging keys, the timers, and the dirty records.
 //!
-//! A stored slot changes only through a method of [`Inventory`], [`Owned`] or [`Kept`], and each of these methods updates what is
-//! derived. So no rule counts anything.
+//! A stored slot changes only through a method of [`Inventory`], [`Owned`] or [`Kept`], and each of
+//! these methods updates the derived data. So no rule has to count.
 
 use std::ops::Deref;
 
@@ -18,10 +18,10 @@ use crate::protocol::engine::store::table::Table;
 use crate::protocol::engine::store::timers::Timers;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
-/// The memory of a slot without its snapshot: its box, and its places in the table.
+/// The memory of a slot without its snapshot: its box, and its buckets in the table.
 pub const SLOT_BYTES: usize = 128;
 
-/// The slots, and what is derived from them.
+/// The slots, and the data derived from them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Inventory {
     table: Table<Slot>,
@@ -36,10 +36,11 @@ struct Derived {
     unsettled: usize,
     /// The memory of the slots, each counted with [`SLOT_BYTES`].
     bytes: usize,
-    /// Whether a slot may lack copies that is in no list. Re-replication then walks through the table.
+    /// Whether an under-replicated slot may be missing from the lists. Repair then walks through
+    /// the table.
     has_unlisted: bool,
-    /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. A key that only
-    /// the barrier of this epoch waits for is in `healing` alone.
+    /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for
+    /// the lease. A key that only this epoch's barrier waits for is listed only in `healing`.
     lagging: Lagging,
     timers: Timers,
     /// None on a node without a disk.
@@ -47,7 +48,7 @@ struct Derived {
 }
 
 impl Derived {
-    /// Notes that the disk lacks the slot whose key has that hash. `is_marked` is the mark of the slot.
+    /// Marks the slot with this key hash as dirty. `is_marked` is its dirty flag.
     #[inline]
     fn mark(&mut self, hash: u64, is_marked: &mut bool) {
         if let Some(changes) = &mut self.changes {
@@ -55,7 +56,7 @@ impl Derived {
         }
     }
 
-    /// Notes whether a slot with this stamp lacked copies before a change, and whether it does now.
+    /// Updates the count of under-replicated slots, after a slot with this stamp has changed.
     fn recount(&mut self, stamp: Stamp, was_unsettled: bool, is_unsettled: bool) {
         if stamp == self.stamp {
             self.unsettled += usize::from(is_unsettled);
@@ -63,7 +64,7 @@ impl Derived {
         }
     }
 
-    /// Stamps and counts a slot that fits the installed view.
+    /// Stamps and counts a slot that is reconciled with the installed view.
     fn enter(&mut self, slot: &mut Slot) {
         slot.set_stamp(self.stamp);
         self.recount(self.stamp, false, slot.is_unsettled());
@@ -85,7 +86,7 @@ impl Inventory {
         self.derived.stamp
     }
 
-    /// Notes an install: no slot has been adapted to its view yet.
+    /// Records an install: no slot is reconciled with the new view yet.
     pub(super) fn next_stamp(&mut self) {
         self.derived.stamp = self.derived.stamp.wrapping_add(1);
         (self.derived.unsettled, self.derived.has_unlisted) = (0, false);
@@ -96,7 +97,7 @@ impl Inventory {
         self.derived.bytes
     }
 
-    /// Whether a slot may lack copies that is in no list.
+    /// Whether an under-replicated slot may be missing from the lists.
     pub(super) fn has_unlisted(&mut self) -> &mut bool {
         &mut self.derived.has_unlisted
     }
@@ -119,7 +120,7 @@ impl Inventory {
         &mut self.derived.timers
     }
 
-    /// Stores a slot that fits the installed view. Returns the one that was there before.
+    /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
         self.derived.timers.note(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
@@ -157,7 +158,7 @@ impl Inventory {
         }
     }
 
-    /// Remembers from now on what the disk lacks. It has all slots that are here now.
+    /// Starts to track dirty records. All current slots count as being on disk.
     pub(super) fn follow_changes(&mut self) {
         self.derived.changes.get_or_insert_default();
     }
@@ -166,7 +167,8 @@ impl Inventory {
         self.derived.changes.as_deref()
     }
 
-    /// What the disk lacks, and the table from which a cut copies it. None on a node without a disk.
+    /// The dirty records, and the table from which a checkpoint copies them. None on a node without
+    /// a disk.
     pub(super) fn for_cut(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
         Some((self.derived.changes.as_deref_mut()?, &mut self.table))
     }
@@ -176,12 +178,13 @@ impl Inventory {
         self.derived.changes.as_deref_mut().map(Changes::retained)
     }
 
-    /// Ends the inventory, and returns its slots in no order.
+    /// Consumes the inventory, and returns its slots unordered.
     pub(super) fn into_slots(self) -> impl Iterator<Item = (Key, Slot)> {
         self.table.into_slots()
     }
 
-    /// Has `adapt` change the slot in this place, once after each install. Returns None if that was done before.
+    /// Applies `adapt` to the slot in this bucket, once after each install. Returns None if that
+    /// was already done.
     pub(super) fn adapt_once<T>(
         &mut self,
         place: usize,
@@ -214,7 +217,7 @@ impl Inventory {
         })
     }
 
-    /// Whether the bytes and the number of unsettled keys are right.
+    /// Whether the counts of bytes and of under-replicated keys are correct.
     pub(super) fn is_counted(&self) -> bool {
         let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_unsettled();
         let bytes = self.table.values().map(|it| SLOT_BYTES + it.data().len());
@@ -222,7 +225,8 @@ impl Inventory {
             && self.bytes() == bytes.sum::<usize>()
     }
 
-    /// Wipes what no later step depends on, as long as `key` is the only key.
+    /// Clears the state that no later step depends on, provided that `key` is the only key. For the
+    /// model checker.
     pub(super) fn forget_history(&mut self, key: &Key, tick: u64, has_swept: bool) {
         self.derived.lagging = Lagging::default();
         if has_swept {
@@ -248,7 +252,7 @@ impl Inventory {
     }
 }
 
-/// The slot of an owned key, open for changes.
+/// Mutable access to the slot of an owned key.
 pub(crate) struct Owned<'a> {
     key: &'a Key,
     own: &'a mut Own,
@@ -268,7 +272,7 @@ impl Owned<'_> {
         &mut self.own.waiting
     }
 
-    /// The requests that the server has not handled yet, then those whose replies wait.
+    /// The requests that the actor has not handled yet, then those whose replies wait.
     pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
         let handled = self.own.waiting.iter_mut().map(Handled::pending_mut);
         self.own.running.iter_mut().chain(handled)
@@ -285,7 +289,7 @@ impl Owned<'_> {
         self.remember(data);
     }
 
-    /// Replaces the snapshot by one that only remembers more requests.
+    /// Replaces the snapshot by one that differs only by more requests in its dedup window.
     pub(super) fn remember(&mut self, data: Blob) {
         self.derived.mark(self.key.hash(), &mut self.own.is_marked);
         self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
@@ -308,7 +312,7 @@ impl Owned<'_> {
         }
     }
 
-    /// Notes that `from` has this version. Returns false if `from` is no keeper.
+    /// Records that `from` has this version. Returns false if `from` is not a keeper.
     pub(crate) fn note_ack(&mut self, from: &NodeId, ver: u64) -> bool {
         let own = &mut *self.own;
         let Some((_, acked)) = own.keepers.iter_mut().find(|(id, _)| id == from) else {
@@ -322,24 +326,25 @@ impl Owned<'_> {
         true
     }
 
-    /// Lets the barrier wait for this version of an unsettled key, too.
+    /// Makes the barrier wait for this version of an under-replicated key, too.
     pub(crate) fn sync_up_to(&mut self, ver: u64) {
         self.own.sync_ver = self.own.sync_ver.max(ver);
     }
 
-    /// Lists the key, so that the owner looks at it again.
+    /// Lists the key as lagging, so that the owner revisits it.
     pub(crate) fn list_as_lagging(&mut self, tick: u64) {
         let listed = &mut self.own.listed;
         self.derived.lagging.add(tick, self.key, listed);
     }
 
-    /// Takes an unsettled key off the list, although it lags.
+    /// Takes an under-replicated key off the lagging list, and leaves its retransmission to repair.
     pub(crate) fn leave_to_healing(&mut self) {
         self.derived.lagging.leave(&mut self.own.listed);
         self.derived.has_unlisted = true;
     }
 
-    /// Takes the key off the list if no reply waits, and the keepers have the latest version.
+    /// Takes the key off the lagging list if no reply waits, and the keepers have the latest
+    /// version.
     pub(crate) fn unlist_if_settled(&mut self) {
         if self.listed.lags && self.waiting.is_empty() && !self.lags() {
             self.derived.lagging.leave(&mut self.own.listed);
@@ -355,13 +360,13 @@ impl Deref for Owned<'_> {
     }
 }
 
-/// A slot as a keeper finds it. A keeper changes only records.
+/// A slot as a keeper sees it. A keeper changes only records.
 pub(crate) enum Stored<'a> {
     Own(&'a Own),
     Rec(Kept<'a>),
 }
 
-/// A record, open for changes.
+/// Mutable access to a record.
 pub(crate) struct Kept<'a> {
     key: KeyRef<'a>,
     rec: &'a mut Rec,
@@ -382,7 +387,7 @@ impl Kept<'_> {
         self.derived.timers.note(|| self.key.to_key(), data);
     }
 
-    /// Notes which nodes have acknowledged the record. None: all copies are in place.
+    /// Records which nodes have acknowledged the record. None: all copies are in place.
     pub(super) fn set_acks(&mut self, acks: Option<Acks>) {
         let (stamp, before) = (self.stamp, self.acks.is_some());
         self.derived.recount(stamp, before, acks.is_some());

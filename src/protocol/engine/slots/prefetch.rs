@@ -1,7 +1,8 @@
-//! Many cache misses at once cost little more than one. There are more servers than a cache has room for, and a step waits for
-//! one piece of memory after the other: the place in the table, the slot, what the slot points to. So before many steps we read
-//! the memory that they will need. The reads for one key do not wait for those of another, and the processor does several at a
-//! time: group prefetching (Chen, Ailamaki, Gibbons and Mowry, 2004), by plain loads.
+//! Group prefetching (Chen, Ailamaki, Gibbons and Mowry, 2004), with plain loads. Many concurrent
+//! cache misses cost little more than one. The actors do not fit into the CPU cache, and a step
+//! waits for a chain of loads: the bucket in the table, the slot, and what the slot points to. So
+//! before a batch of steps we read the memory that they will need. The loads for one key do not
+//! depend on those for another, so the processor overlaps them.
 
 use std::hint::black_box;
 use std::mem::discriminant;
@@ -12,18 +13,20 @@ use super::slot::Slot;
 use crate::protocol::engine::store::table::{Content, Table};
 use crate::protocol::types::KeyRef;
 
-/// How many steps we prefetch for at once. With more, the memory of the first ones would leave the cache again.
+/// The prefetch batch size, in steps. With more, the memory of the first steps would be evicted
+/// from the cache again.
 pub const PREFETCHED: usize = 64;
 
-/// Reads the memory that the next steps with these keys will need.
+/// Prefetches the memory that the next steps with these keys will need.
 pub(super) fn prefetch_keys<'a>(table: &Table<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
     let mut places = SmallVec::<[usize; PREFETCHED]>::new();
     places.extend(keys.filter_map(|key| table.guess(key)));
     prefetch(table, &places);
 }
 
-/// Reads a little of every cache line that the slots in these places have: first one line of each slot, then the next line of
-/// each. The fewer instructions there are between two reads, the more reads the processor has under way.
+/// Touches every cache line of the slots in these buckets: first one line of each slot, then the
+/// next line of each. The fewer instructions there are between two loads, the more loads the
+/// processor has in flight.
 pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
     for (_, slot) in &first_lines(table, places) {
         match slot {
@@ -47,14 +50,14 @@ pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
     }
 }
 
-/// The same for a cut, which needs only the versions and the states.
+/// The same for a checkpoint, which needs only the versions and the states.
 pub(super) fn prefetch_states(table: &Table<Slot>, places: &[usize]) {
     for (_, slot) in &first_lines(table, places) {
         black_box((slot.version(), slot.data().first()));
     }
 }
 
-/// Reads the first cache line of the slots in these places, and returns them.
+/// Reads the first cache line of the slots in these buckets, and returns the slots.
 #[inline(always)]
 fn first_lines<'a>(
     table: &'a Table<Slot>,

@@ -1,17 +1,19 @@
 //! Keeps the record that a former owner drops after a passivation, until the disks of its new holders have it.
 //!
-//! The last of the first `backups + 1` members was no keeper, so its disk gets the record only with its next cut. If all these members
-//! vanish before that, the [outage](crate::protocol::outage) takes that store for a witness when it comes back alone. So this node stores
-//! the record again when it installs the outage. The key stays unavailable, but the members have its latest version.
+//! The last of the first `backups + 1` members was not a keeper, so its disk gets the record only
+//! with its next checkpoint. If all these members vanish before that, and that store returns alone,
+//! the [outage](crate::protocol::outage) takes it for a witness. So this node reinserts the record
+//! when it installs the outage. The key stays unavailable, but the members have its latest version.
 //!
-//! [`Retained`] owns the records. It holds those of about a second.
+//! [`Retained`] owns the records. It holds about one second's worth.
 
 use std::collections::VecDeque;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::types::{Epoch, Key};
 
-/// The most bytes that the records take. Only disks that are given up lead there, and then the oldest records go.
+/// The most bytes that the records may take. The limit is reached only if disks have been given up.
+/// The oldest records are then evicted.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The dropped records, oldest first.
@@ -21,7 +23,7 @@ pub(super) struct Retained {
     bytes: usize,
 }
 
-/// A record that the memory has dropped.
+/// A record that was dropped from the slot table.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Dropped {
     pub(super) key: Key,
@@ -29,7 +31,7 @@ pub(super) struct Dropped {
     pub(super) data: Blob,
     /// The epoch in which it was dropped.
     epoch: Epoch,
-    /// The first cut after that. None until it begins.
+    /// The first checkpoint after the drop. None until that checkpoint begins.
     cut: Option<u64>,
 }
 
@@ -50,7 +52,8 @@ impl Retained {
         }
     }
 
-    /// Notes that the cut of that number begins. The other disks have what was dropped before the cut `released`.
+    /// Records that checkpoint `number` begins. The other disks have all records that were dropped
+    /// before checkpoint `released`.
     pub(super) fn begin_cut(&mut self, (number, released): (u64, u64)) {
         let latest = self.records.iter_mut().rev();
         latest
@@ -66,14 +69,15 @@ impl Retained {
         self.records.shrink_to(2 * self.records.len());
     }
 
-    /// Forgets what was dropped before that epoch. Tombstones may go from now on, so such a record could revive a deleted actor.
+    /// Forgets the records that were dropped before this epoch. Tombstones may be collected from
+    /// now on, so such a record could resurrect a deleted actor.
     pub(super) fn purge(&mut self, epoch: Epoch) {
         while self.records.front().is_some_and(|it| it.epoch < epoch) {
             self.forget_oldest();
         }
     }
 
-    /// Takes out the records for which that holds, oldest first.
+    /// Removes and returns the records that match the predicate, oldest first.
     pub(super) fn take(&mut self, holds: impl Fn(&Dropped) -> bool) -> VecDeque<Dropped> {
         let taken: VecDeque<Dropped>;
         (taken, self.records) = std::mem::take(&mut self.records)

@@ -1,5 +1,5 @@
-//! A slot is what a part has of one key: the state of a server that lives here, or a copy. Rules read its fields. They change a
-//! stored slot only through `inventory`.
+//! A slot is a shard's entry for one key: the state of an actor that this node owns, or a record.
+//! Rules read its fields, but change a stored slot only through `inventory`.
 
 use std::sync::Arc;
 
@@ -18,10 +18,11 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 /// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
 pub(crate) type Acks = u16;
 
-/// The number of the install after which we last looked at a slot. The numbers wrap around.
+/// The number of the install for which a slot was last reconciled. The numbers wrap around.
 pub(crate) type Stamp = u16;
 
-/// The current keepers of a key, each with the highest version of this generation that it acknowledged; mostly there is one.
+/// The current keepers of a key, each with the highest version of this generation that it has
+/// acknowledged. Usually there is one keeper.
 type Keepers = SmallVec<[(NodeId, Option<u64>); 1]>;
 
 /// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, so that a
@@ -35,35 +36,36 @@ pub(crate) struct Own {
     pub(crate) put_at: u64,
     /// Where the key is in `lagging`.
     pub(crate) listed: Listed,
-    /// Keepers must have this version before this node says *done*.
+    /// The keepers must have this version before this node sends `Done`.
     pub(super) sync_ver: u64,
     /// Whether this epoch's barrier waits for the key.
     pub(super) unsettled: bool,
     pub(crate) server: Server,
     pub(super) stamp: Stamp,
-    /// Whether the disk lacks this version: see `changes.rs`.
+    /// Whether this version is not on disk yet: see `changes.rs`.
     pub(super) is_marked: bool,
     /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission control reads this.
     pub(crate) may_lack_copies: bool,
     pub(crate) keepers: Keepers,
     pub(crate) data: Blob,
-    /// Requests that were handled. Their replies leave as soon as the keepers have the version.
+    /// The handled requests. Their replies are sent as soon as the keepers have the version.
     pub(crate) waiting: Queue<Handled>,
-    /// Requests for the server, in order, that it has not handled yet.
+    /// The requests that the actor has not handled yet, in order.
     pub(crate) running: Queue<Pending>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Server {
-    /// Started, as far as this part knows.
+    /// Started, as far as this shard knows.
     Up,
-    /// Ended; the supervisor will restart it.
+    /// Exited; the supervisor will restart the actor.
     Restarting,
-    /// Ended; the next request starts it.
+    /// Exited; the next request starts the actor.
     Down,
 }
 
-/// The state in a record. A short state is in the record itself. There are millions of records, and a [`Blob`] would be larger.
+/// The state in a record. A short state is stored inline. There are millions of records, and a
+/// [`Blob`] would be larger.
 pub(crate) type State = SmallVec<[u8; 16]>;
 
 /// A copy of a key that another node owns, or that no node owns.
@@ -79,7 +81,7 @@ pub(crate) struct Rec {
     /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
     pub(crate) acks: Option<Acks>,
     pub(super) stamp: Stamp,
-    /// Whether the disk lacks this version: see `changes.rs`.
+    /// Whether this version is not on disk yet: see `changes.rs`.
     pub(super) is_marked: bool,
 }
 
@@ -90,7 +92,8 @@ pub(crate) enum Slot {
 }
 
 impl Own {
-    /// A key whose server has just been started. `unsettled`: whether this epoch's barrier waits for the key.
+    /// A key whose actor has just been started. `unsettled`: whether this epoch's barrier waits for
+    /// the key.
     pub(crate) fn new(
         gen_: Epoch,
         ver: u64,
@@ -120,8 +123,9 @@ impl Own {
         self.keepers.iter().map(|(id, _)| id)
     }
 
-    /// The lowest version that a keeper has acknowledged: none if a keeper has no copy yet, the latest if there is no keeper.
-    /// Without keepers, a node answers only if it has no backups at all.
+    /// The lowest version that a keeper has acknowledged: none if a keeper has no copy yet, the
+    /// latest if there is no keeper. Without keepers, a node answers only if it is configured to
+    /// have no backups.
     pub(crate) fn acked(&self) -> Option<u64> {
         if self.keepers.is_empty() {
             return Some(self.ver);
@@ -148,7 +152,7 @@ impl Own {
 }
 
 impl Rec {
-    /// A copy without an owner. We know of no other node that has it.
+    /// An ownerless copy that no other node is known to have.
     pub(crate) fn without_owner(gen_: Epoch, ver: u64, data: &[u8]) -> Self {
         Self {
             gen_,
@@ -162,7 +166,7 @@ impl Rec {
         }
     }
 
-    /// Whether two records are equal, wherever their copies are.
+    /// Whether two records are equal, ignoring which nodes have acknowledged them.
     pub(crate) fn is(&self, other: &Self) -> bool {
         (self.gen_, self.ver, &self.owner, self.confirmed)
             == (other.gen_, other.ver, &other.owner, other.confirmed)
@@ -208,7 +212,8 @@ impl Slot {
         }
     }
 
-    /// Whether the slot has only the replies to past requests, and no state: the server was deleted, or its calls have failed.
+    /// Whether the slot has only a dedup window, and no state: the actor was deleted, or its calls
+    /// have failed.
     pub(crate) fn has_lost_its_state(&self) -> bool {
         !self.data().is_empty() && is_blank(self.data())
     }
@@ -218,7 +223,7 @@ impl Slot {
         cx.proof.is_lacking(key, Some(self.version().0))
     }
 
-    /// The encoded snapshot of the server.
+    /// The serialized snapshot of the actor.
     pub(crate) fn data(&self) -> &[u8] {
         match self {
             Self::Own(own) => &own.data,

@@ -1,4 +1,5 @@
-//! The records that a part gets from its disk. The thread that reads the disk builds the table, so that the part only has to take it.
+//! The records that a shard recovers from its disk. The thread that reads the disk builds the
+//! table, so the shard only has to swap it in.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +10,16 @@ use crate::protocol::engine::effect::Effects;
 use crate::protocol::snapshot::is_blank;
 use crate::protocol::types::{Epoch, Key, Kind};
 
-/// What a disk has for one part: records without owners.
+/// The ownerless records that a disk holds for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Stock {
     inventory: Inventory,
-    /// Whether the slots that the part has in memory are outdated.
+    /// Whether the slots that the shard has in memory are outdated.
     replaces_memory: bool,
 }
 
 impl Stock {
-    /// Adds a record, in the place of the one that the disk had before it.
+    /// Adds a record, replacing the one that was read from the disk before it.
     pub fn put(&mut self, key: &Key, gen_: Epoch, ver: u64, data: &[u8]) {
         let rec = Rec::without_owner(gen_, ver, data);
         self.inventory.insert(key, Slot::Rec(rec));
@@ -29,7 +30,8 @@ impl Stock {
         self.inventory.remove(key);
     }
 
-    /// Adds the records of another store, and keeps the later of two copies. The next cut writes those that it takes.
+    /// Merges the records of another store, keeping the later of two copies. The next checkpoint
+    /// writes the records taken from `other`.
     pub fn merge(&mut self, other: Self) {
         self.inventory.follow_changes();
         for (key, slot) in other.inventory.into_slots() {
@@ -46,20 +48,21 @@ impl Stock {
         self.inventory.bytes()
     }
 
-    /// Frees the records one by one, and returns what each took.
+    /// Frees the records one by one, and returns the size of each.
     pub fn into_sizes(self) -> impl Iterator<Item = (Key, usize)> {
         let slots = self.inventory.into_slots();
         slots.map(|(key, slot)| (key, SLOT_BYTES + slot.data().len()))
     }
 
-    /// Adds to `counts` how many servers of each type the stock has.
+    /// Adds the number of recovered actors of each type to `counts`.
     pub fn count(&self, counts: &mut BTreeMap<Kind, u64>) {
         for (key, slot) in self.inventory.table().contents() {
             *counts.entry(key.kind()).or_default() += u64::from(!is_blank(slot.data()));
         }
     }
 
-    /// Prepares the stock for its part: drops the records of these types, and says whether the memory of the part counts.
+    /// Prepares the records for their shard: drops those of the `off_disk` types, and sets whether
+    /// the shard's slots in memory are still valid.
     #[must_use]
     pub fn for_part(mut self, off_disk: &[Kind], has_memory: bool) -> Self {
         if !off_disk.is_empty() {
@@ -71,8 +74,8 @@ impl Stock {
         self
     }
 
-    /// Takes the place of what a part has in `memory`, and keeps the later of two copies. The part gives up all its servers, since a
-    /// disk may have a later state of any of them.
+    /// Replaces the shard's slots in `memory`, keeping the later of two copies. The shard gives up
+    /// all its actors, since a disk may have a later state of any of them.
     pub(super) fn replace(
         self,
         memory: &mut Inventory,

@@ -1,21 +1,24 @@
-//! A sweep adapts the slots to a new view, a few at a time: there may be millions of keys, and most of them do not change. If a
-//! step touches a key that the sweep has not reached, we look at this key first. To all other nodes it seems that we looked at
-//! every key at the install: what becomes of a key depends on the view and the key alone, nothing else happens to the key
-//! before we look at it, and the barrier waits for the end of the sweep.
+//! The sweep reconciles the slots with a new view incrementally: there may be millions of keys, and
+//! most of them do not change. If a step touches a key that the sweep has not reached, we reconcile
+//! that key first. To all other nodes, every key appears to be reconciled at the install: the
+//! result depends only on the view and the key, nothing else happens to the key before it is
+//! reconciled, and the barrier waits for the end of the sweep.
 //!
-//! If the last barrier completed and nobody has left since, most slots already fit the new view, and the hash and the role in
-//! the table prove it: an owned key whose keepers are all old members, or a record with a confirmed owner that still belongs
-//! here. We skip these without touching their memory; the cache miss is the cost.
+//! If the last barrier completed and nobody has left since, most slots are unaffected by the new
+//! view, and the hash and the role in the table prove it: an owned key whose keepers are all old
+//! members, or a record with a confirmed owner that still belongs here. We skip such slots without
+//! touching their memory, since the cache miss is the main cost.
 //!
-//! Surplus records go when the barrier is complete. A full member cannot wait for that: it needs their memory for the copies that the
-//! barrier waits for. So it drops a record without an owner earlier, when the first `backups + 1` members have acknowledged it in this
-//! epoch. The home is one of them, so an inquiry misses nothing, and an outage has a witness in this view. It waits until their disks have
-//! the record as well, which the driver tells it.
+//! Surplus records are dropped when the barrier is complete. A full member cannot wait for that: it
+//! needs their memory for the copies that the barrier waits for. So it drops an ownerless record
+//! earlier, when the first `backups + 1` members have acknowledged it in this epoch. The home is
+//! one of them, so a key recovery misses nothing, and an outage has a witness in this view. The
+//! member also waits until the driver reports that their disks have the record.
 //!
 //! Rule: **Sweep** (views).
 //!
-//! [`Sweep`] owns the position of the walk, and the surplus records that it has found. [`Sweeper`] changes slots as `fit` says, and
-//! tells the healing and the blanks what it finds.
+//! [`Sweep`] owns the cursor, and the surplus records that it has found. [`Sweeper`] changes slots
+//! as `fit` decides, and reports its findings to [`Healing`] and [`Blanks`].
 
 use std::collections::VecDeque;
 
@@ -33,25 +36,26 @@ use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::layout::Growth;
 use crate::protocol::types::{Key, KeyRef};
 
-/// How many places one step of a sweep looks at.
+/// The batch size: how many buckets one step of a sweep visits.
 const SWEPT_AT_ONCE: usize = 512;
 
-/// How many surplus records one early drop looks at.
+/// How many surplus records one early drop checks.
 const SURPLUS_AT_ONCE: usize = 8_192;
 
-/// Ends the server of a key that a leaving node gives up, and takes over its requests.
+/// Stops the actor of a key that a leaving node gives up, and takes over its requests.
 pub(super) type GiveUp<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
 
 /// The progress of the sweep that follows an install.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Sweep {
-    /// The next place to look at; none after the last one.
+    /// The next bucket to visit; none after the last one.
     next: Option<usize>,
-    /// The `moves` of the table when the first place was looked at.
+    /// The table's `moves` when the first bucket was visited.
     moves: u32,
-    /// The new members, if the barrier was complete and no active member left. Otherwise the sweep looks at every slot.
+    /// The new members, if the barrier was complete and no active member left. Otherwise the sweep
+    /// visits every slot.
     growth: Option<Growth>,
-    /// How many places one step looks at.
+    /// How many buckets one step visits.
     at_once: usize,
     /// Records that do not belong here any more: dropped when the barrier is complete.
     surplus: VecDeque<Key>,
@@ -75,12 +79,12 @@ impl Sweep {
         self.at_once = places;
     }
 
-    /// Whether there may be slots that were not looked at after the latest install.
+    /// Whether some slots may not have been visited since the latest install.
     pub(super) fn is_running(&self) -> bool {
         self.next.is_some()
     }
 
-    /// Whether the sweep still has to look at the slot in this place.
+    /// Whether the sweep still has to reconcile the slot in this bucket.
     pub(super) fn is_stale(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
         let is_old = |slot: &Slot| slot.stamp() != inventory.stamp();
         self.is_running()
@@ -130,7 +134,8 @@ impl Sweep {
         self.surplus.extend(others);
     }
 
-    /// Wipes what no later step depends on. `surplus` is the only key, if its record does not belong here.
+    /// Clears the state that no later step depends on, for the model checker. `surplus` is the only
+    /// key, if its record does not belong here.
     pub(super) fn forget_history(&mut self, surplus: Option<&Key>) {
         let surplus = surplus.filter(|_| self.acknowledged.is_empty());
         self.surplus = surplus.into_iter().cloned().collect();
@@ -139,7 +144,7 @@ impl Sweep {
         }
     }
 
-    /// Whether the slot in this place may not fit the view, as far as its hash and its role tell.
+    /// Whether the view may affect the slot in this bucket, judging by its hash and its role.
     fn is_concerned(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
         let Some((hash, role)) = inventory.table().role_at(place) else {
             return false;
@@ -149,7 +154,7 @@ impl Sweep {
     }
 }
 
-/// The sweep, with all that it may touch.
+/// The sweep rule, with everything that it may touch.
 pub(super) struct Sweeper<'a> {
     pub(super) cx: &'a Context,
     pub(super) sweep: &'a mut Sweep,
@@ -159,8 +164,8 @@ pub(super) struct Sweeper<'a> {
 }
 
 impl Sweeper<'_> {
-    /// Begins the sweep for a view that was just installed, and looks at the keys that cannot wait. The sweep skips the slots that
-    /// fit the view because of `growth`.
+    /// Begins the sweep for a view that was just installed, and reconciles the keys that cannot
+    /// wait. The sweep skips the slots that `growth` does not affect.
     pub(super) fn begin(
         &mut self,
         growth: Option<Growth>,
@@ -187,7 +192,8 @@ impl Sweeper<'_> {
             // Other nodes may own our keys by now, so we give up all of them at once. No client waits for this node.
             self.finish(give_up, out);
         }
-        // Clients wait for some of the keys that lag. For the others, the Puts of the old view are void. So we skip none of them.
+        // Clients wait for some of the lagging keys. For the others, the Puts of the old view are
+        // void. So we skip none of them.
         for keys in self.inventory.lagging().names().chunks(PREFETCHED) {
             prefetch_keys(self.inventory.table(), keys.iter().map(Key::borrowed));
             for key in keys {
@@ -198,14 +204,14 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Looks at the next slots.
+    /// Reconciles the next slots.
     pub(super) fn advance(&mut self, out: &mut dyn Effects) {
         for (key, need) in self.look_at_next() {
             self.attend_to(&key, need, out);
         }
     }
 
-    /// Looks at the slot of `key` before its turn.
+    /// Reconciles the slot of `key` before its turn.
     pub(super) fn touch(&mut self, key: KeyRef<'_>, out: &mut dyn Effects) {
         if let Some(place) = self.inventory.table().place_of(key)
             && self.sweep.is_concerned(self.cx, self.inventory, place)
@@ -214,7 +220,7 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Looks at all slots that are left.
+    /// Reconciles all remaining slots.
     fn finish(&mut self, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         while self.sweep.is_running() {
             for (key, need) in self.look_at_next() {
@@ -226,7 +232,8 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Adapts the next slots. Returns the keys that need more at once: that work may move slots, so it must follow the walk.
+    /// Reconciles the next slots. Returns the keys that need immediate work: that work may move
+    /// slots, so it must run after the walk.
     fn look_at_next(&mut self) -> Vec<(Key, Need)> {
         let mut urgent = Vec::new();
         let Some(mut next) = self.sweep.next else {
@@ -235,7 +242,8 @@ impl Sweeper<'_> {
         let table = self.inventory.table();
         let (places, moves) = (table.places(), table.moves());
         if self.sweep.moves != moves {
-            // The table has moved slots, perhaps to places that we have passed: we begin again.
+            // The table has rehashed, perhaps moving slots to buckets that we have passed: we start
+            // again.
             (next, self.sweep.moves) = (0, moves);
         }
         let end = places.min(next + self.sweep.at_once);
@@ -257,7 +265,8 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Adapts the slot in this place to the view, if that was not done yet. Returns the key if it needs more at once.
+    /// Reconciles the slot in this bucket with the view, if that was not done yet. Returns the key
+    /// if it needs immediate work.
     fn look_at(&mut self, place: usize) -> Option<(Key, Need)> {
         self.inventory.adapt_once(place, |key, slot| {
             let (fit, is_surplus) = fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
@@ -289,7 +298,7 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Gives up a key, because this node leaves. The state stays as a record without an owner.
+    /// Gives up a key, because this node is leaving. The state stays as an ownerless record.
     fn hand_over(&mut self, key: &Key, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         let Some(Slot::Own(own)) = self.inventory.table().get(key) else {
             return;

@@ -1,11 +1,12 @@
-//! The large states that a peer has, as far as this node knows.
+//! The base versions for delta replication: the large states that a peer is known to have.
 
 use std::collections::BTreeMap;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::types::{Epoch, Key};
 
-/// The most bytes of these states. If there are more, all are forgotten, and the next copies are whole.
+/// The most bytes of these states. Beyond that all are evicted, and the next copies are sent in
+/// full.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A state with its generation and version.
@@ -37,7 +38,7 @@ impl Bases {
         (*of == gen_).then(|| (*ver, state.clone()))
     }
 
-    /// Notes a version that is being sent.
+    /// Records a version that is being sent.
     pub(crate) fn send(&mut self, key: &Key, (gen_, ver): (Epoch, u64), state: Blob) {
         self.bytes += state.len();
         if self.bytes > BYTES_MAX {
@@ -59,7 +60,7 @@ impl Bases {
             .sum::<usize>();
     }
 
-    /// Notes that the peer keeps this version.
+    /// Records that the peer has acknowledged this version.
     pub(crate) fn keep(&mut self, key: &Key, (gen_, ver): (Epoch, u64)) {
         let is_it = |(of, sent, _): &mut Version| (*of, *sent) == (gen_, ver);
         if let Some(base) = self.of.get_mut(key)

@@ -1,6 +1,6 @@
-//! A hash table from numbers to values. It must be fast, since every forwarded request is looked up in one. Iteration goes in
-//! the order of the numbers, so that equal parts take equal steps. A new request takes the place of the last one that was
-//! removed: this memory is in the cache, and needs no allocation.
+//! A hash table from numbers to values. It must be fast, since every forwarded request is looked up
+//! in one. Iteration is in numeric order, so that equal shards take equal steps. A new value reuses
+//! the slab entry of the last removed one: that memory is in the cache, and needs no allocation.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,10 +11,10 @@ use slab::Slab;
 
 use crate::protocol::placement::mix;
 
-/// A map from numbers to values. Parts count their numbers up, so that we mix them for the hash.
+/// A map from numbers to values. The numbers are sequential, so we mix them for the hash.
 #[derive(Clone)]
 pub(crate) struct Index<V> {
-    /// For each number, the place of its value in `values`.
+    /// For each number, the index of its value in `values`.
     places: HashTable<(u64, usize)>,
     values: Slab<V>,
 }

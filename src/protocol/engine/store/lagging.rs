@@ -1,24 +1,26 @@
-//! Owned keys with a keeper that lacks the latest version, or with replies that only wait for the lease. Thousands come with
-//! every tick. Most of them are acknowledged within a tick, and another look at one of them is a cache miss. So there is one
-//! list for each tick, with a count of its keys that still lag. A list without such keys is dropped unread.
+//! The retransmission queue of an owner. A key *lags* if a keeper lacks its latest version, or if
+//! its replies only wait for the lease. Thousands of keys are added in every tick. Most are
+//! acknowledged within a tick, and revisiting one is a cache miss. So there is one list for each
+//! tick, with a count of its keys that still lag. A list without such keys is dropped unread.
 
 use std::collections::VecDeque;
 
 use crate::protocol::types::Key;
 
-/// The keys that lag, and names of some that no longer do.
+/// The lagging keys, and some keys that no longer lag.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Lagging {
     /// From the oldest to the latest.
     lists: VecDeque<List>,
-    /// How many lists there have been. There is at most one for each tick, so that this number does not overflow.
+    /// How many lists there have been. There is at most one for each tick, so this number does not
+    /// overflow.
     count: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct List {
     number: u32,
-    /// When its keys were put.
+    /// The tick at which its keys were put.
     tick: u64,
     names: Vec<Key>,
     /// How many of its keys have lagged since then. Keys that are no longer owned stay in this count.
@@ -65,17 +67,18 @@ impl Lagging {
         }
     }
 
-    /// Notes that a key no longer lags.
+    /// Records that a key no longer lags.
     pub(crate) fn leave(&mut self, listed: &mut Listed) {
         listed.lags = false;
         let mut lists = self.lists.iter_mut().rev();
-        // The list is not here while the part goes through its keys.
+        // The list is absent while the shard revisits its keys.
         if let Some(list) = lists.find(|list| list.number == listed.number) {
             list.open -= 1;
         }
     }
 
-    /// Takes the keys that lag since tick `by` or before, and some that no longer lag.
+    /// Removes and returns the keys that have lagged since tick `by` or earlier, and some that no
+    /// longer lag.
     pub(crate) fn take(&mut self, by: u64) -> Vec<Key> {
         let mut names = Vec::new();
         let due = self.lists.iter().take_while(|list| list.tick <= by).count();

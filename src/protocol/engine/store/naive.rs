@@ -1,4 +1,5 @@
-//! Tests the containers against plain versions of them. Both get the same random inputs, and must return the same results.
+//! Differential tests of the containers against plain reference versions. Both get the same random
+//! inputs, and must return the same results.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +11,7 @@ use super::queue::Queue;
 use super::table::{Role, Table, Tagged};
 use crate::protocol::types::{Key, Kind};
 
-/// A slot of a table that is nothing but its role, and a number.
+/// A slot that consists only of its role and a number.
 type Plain = (u8, u32);
 
 impl Tagged for Plain {
@@ -97,8 +98,8 @@ proptest! {
         }
     }
 
-    /// The naive map has each key that lags, with its tick. `Lagging` may also name keys that no longer lag, since their slots
-    /// show that nothing is due.
+    /// The naive map has each lagging key, with its tick. `Lagging` may also return keys that no
+    /// longer lag, since their slots show that nothing is due.
     #[test]
     fn no_key_that_lags_is_left_out(steps in proptest::collection::vec((0_u8..4, any::<u8>()), 0..200)) {
         let (mut lagging, mut naive) = (Lagging::default(), BTreeMap::new());
@@ -125,7 +126,8 @@ proptest! {
                     let due: Vec<Key> = due.map(|(key, _)| key).collect();
                     prop_assert!(due.iter().all(|key| taken.contains(key)));
                     for key in due {
-                        // The caller of `take` looks at each key, and either lists it again or notes that it no longer lags.
+                        // The caller of `take` visits each key, and either lists it again or
+                        // records that it no longer lags.
                         lagging.leave(listed.get_mut(&key).expect("it was listed"));
                     }
                     tick += 1;
@@ -135,8 +137,8 @@ proptest! {
     }
 }
 
-/// A sweep looks at the slots place by place. If a slot moved unnoticed to a place that the sweep has passed, the sweep would
-/// leave it out, and its copies would never be made.
+/// A sweep visits the slots bucket by bucket. If a slot moved unnoticed to a bucket that the sweep
+/// has passed, the sweep would miss it, and its copies would never be made.
 #[test]
 fn slots_do_not_go_to_other_places_unnoticed() {
     let keys: Vec<Key> = (0..100).map(|n| Key::new(Kind(1), n.to_string())).collect();

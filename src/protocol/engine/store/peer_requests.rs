@@ -8,8 +8,8 @@ use hashbrown::HashTable;
 use crate::protocol::placement::mix;
 use crate::protocol::types::NodeId;
 
-/// The requests that peers forwarded, by token. Peers count their tokens up, so we mix them for the hash. Two peers may use the
-/// same token.
+/// The requests that peers forwarded, by token. The tokens are sequential, so we mix them for the
+/// hash. Two peers may use the same token.
 #[derive(Clone, Default)]
 pub(crate) struct PeerRequests {
     entries: HashTable<(u64, NodeId)>,

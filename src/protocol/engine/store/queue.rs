@@ -1,6 +1,6 @@
-//! A queue whose first item is in the queue itself. Most servers have no request most of the time, or one for a moment. One item
-//! needs no allocation, and no read of other memory. Further items take memory only while there are any, since there are many
-//! servers.
+//! A queue that stores its first item inline. Most actors have no request most of the time, or one
+//! for a moment. One item needs no allocation and no pointer chase. Further items take memory only
+//! while they exist, since there are many actors.
 
 use std::collections::{VecDeque, vec_deque};
 use std::iter::Chain;
@@ -72,7 +72,7 @@ impl<T> Queue<T> {
         self.first.iter_mut().chain(rest)
     }
 
-    /// Takes an item out of `rest`, if there is one, and frees `rest` when it is empty.
+    /// Takes an item out of `rest`, if there is one, and frees `rest` when it becomes empty.
     fn of_rest(&mut self, take: impl FnOnce(&mut VecDeque<T>) -> Option<T>) -> Option<T> {
         let rest = self.rest.as_mut()?;
         let item = take(rest);

@@ -1,8 +1,9 @@
-//! The slots of a part, in a hash table of boxes. Every request looks its key up several times, and most memory of a node at
-//! rest is its records. A key carries its hash, from which [`spread`] makes the hash for the table. The table has the hash of
-//! each key beside its box, so that neither a search for another key nor growth of the table touches the box. It also has the
-//! role of each slot: for most keys, this is enough to see that a new view changes nothing. Iteration goes in the order of the
-//! keys, so that equal parts take equal steps.
+//! The slots of a shard, in a hash table of boxes. Every request looks its key up several times,
+//! and records take most of the memory of an idle node. A key carries its hash, from which
+//! [`spread`] derives the hash for the table. The table stores each key's hash beside its box, so
+//! neither a search for another key nor a resize touches the box. It also stores the role of each
+//! slot: for most keys, that is enough to see that a new view changes nothing. Iteration is in key
+//! order, so that equal shards take equal steps.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,11 +12,11 @@ use hashbrown::{HashTable, hash_table};
 
 use crate::protocol::types::{Key, KeyRef, Unhashed, spread};
 
-/// The slots of a part, by key.
+/// The slots of a shard, by key.
 #[derive(Clone)]
 pub(crate) struct Table<V> {
     entries: HashTable<Entry<V>>,
-    /// How often slots may have gone to other places.
+    /// How often the table may have rehashed, which moves slots to other buckets.
     moves: u32,
     /// How many slots have each [`Role`].
     counts: [usize; 4],
@@ -30,14 +31,14 @@ pub(crate) enum Role {
     Kept,
     /// Any other record.
     Loose,
-    /// A record without an owner and without a state: what is left of a deleted server.
+    /// A record without an owner and without a state: the tombstone of a deleted actor.
     Blank,
 }
 
 /// The lowest of the bits that hashes leave free.
 const ROLE_BIT: u32 = (!Key::HASH_BITS).trailing_zeros();
 
-/// A slot that tells its role, for the table to note.
+/// A slot that reports its role, which the table caches.
 pub(crate) trait Tagged {
     /// The role of the slot now.
     fn role(&self) -> Role;
@@ -74,7 +75,7 @@ impl<V: Tagged> Entry<V> {
         }
     }
 
-    /// Notes the role of its slot, and counts it under that role.
+    /// Caches the current role of the slot, and updates the counts.
     fn tag(&mut self, counts: &mut [usize; 4]) {
         let (before, now) = (self.role(), self.content.1.role());
         self.tagged = self.hash() | (now as u64) << ROLE_BIT;
@@ -107,8 +108,8 @@ impl<V: Tagged> Table<V> {
         found.map(|entry| &entry.content.1)
     }
 
-    /// Where the slot of this key most likely is. This reads only some bits of hashes, so that the search for the next key can
-    /// begin soon.
+    /// The most likely bucket of this key. Compares only a few hash bits, so the search for the
+    /// next key can start early.
     pub(crate) fn guess(&self, key: KeyRef<'_>) -> Option<usize> {
         self.guess_by_hash(key.hash())
     }
@@ -118,7 +119,8 @@ impl<V: Tagged> Table<V> {
         self.entries.find_bucket_index(spread(hash), |_| true)
     }
 
-    /// A slot whose key has that hash, and that `is_wanted`. A change of its role must go through [`change`](Self::change).
+    /// A slot whose key has this hash, and for which `is_wanted` holds. A change of its role must
+    /// go through [`change`](Self::change).
     pub(crate) fn find_by_hash(
         &mut self,
         hash: u64,
@@ -129,7 +131,7 @@ impl<V: Tagged> Table<V> {
         Some((key, slot))
     }
 
-    /// The hashes of the keys whose slots are wanted, in no order.
+    /// The hashes of the keys for whose slots `is_wanted` holds, in no order.
     pub(crate) fn hashes_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<u64> {
         let wanted = self.entries.iter().filter(|it| is_wanted(&it.content.1));
         wanted.map(Entry::hash).collect()
@@ -140,7 +142,7 @@ impl<V: Tagged> Table<V> {
         self.entries.iter().map(|entry| &*entry.content)
     }
 
-    /// Ends the table, and returns its slots in no order.
+    /// Consumes the table, and returns its slots in no order.
     pub(crate) fn into_slots(self) -> impl Iterator<Item = (Key, V)> {
         let entries = self.entries.into_iter();
         entries.map(|entry| (entry.key(), entry.content.1))
@@ -161,7 +163,7 @@ impl<V: Tagged> Table<V> {
     /// Stores a slot. Returns the one that was there before.
     pub(crate) fn insert(&mut self, key: Key, slot: V) -> Option<V> {
         let is_full = self.entries.len() == self.entries.capacity();
-        // The table makes room for one more before it looks whether the key is there.
+        // The table reserves room for one more entry before it checks whether the key exists.
         self.moves = self.moves.wrapping_add(is_full.into());
         let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
         match self
@@ -191,44 +193,45 @@ impl<V: Tagged> Table<V> {
         Some(entry.content.1)
     }
 
-    /// How many places there are for slots. A slot stays in its place while [`moves`](Self::moves) does not change.
+    /// The number of buckets. A slot stays in its bucket while [`moves`](Self::moves) does not
+    /// change.
     pub(crate) fn places(&self) -> usize {
         self.entries.num_buckets()
     }
 
-    /// A count that changes when slots go to other places.
+    /// A count that changes whenever slots may have moved to other buckets.
     pub(crate) fn moves(&self) -> u32 {
         self.moves
     }
 
-    /// Where the slot of that key is.
+    /// The bucket of this key.
     pub(crate) fn place_of(&self, key: KeyRef<'_>) -> Option<usize> {
         let is_it = |entry: &Entry<V>| entry.is_of(key);
         self.entries.find_bucket_index(spread(key.hash()), is_it)
     }
 
-    /// The hash and the role of the slot in this place, if there is one.
+    /// The hash and the role of the slot in this bucket, if there is one.
     pub(crate) fn role_at(&self, place: usize) -> Option<(u64, Role)> {
         let entry = self.entries.get_bucket(place)?;
         Some((entry.hash(), entry.role()))
     }
 
-    /// The slot in this place.
+    /// The slot in this bucket.
     pub(crate) fn at(&self, place: usize) -> Option<&V> {
         self.content_at(place).map(|(_, slot)| slot)
     }
 
-    /// The slot in this place, with its key.
+    /// The slot in this bucket, with its key.
     pub(crate) fn content_at(&self, place: usize) -> Option<&Content<V>> {
         self.entries.get_bucket(place).map(|entry| &*entry.content)
     }
 
-    /// The key in this place.
+    /// The key in this bucket.
     pub(crate) fn key_at(&self, place: usize) -> Option<Key> {
         self.entries.get_bucket(place).map(Entry::key)
     }
 
-    /// Changes the slot in this place, and notes its new role.
+    /// Changes the slot in this bucket, and caches its new role.
     pub(crate) fn change<T>(
         &mut self,
         place: usize,

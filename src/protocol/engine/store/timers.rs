@@ -1,17 +1,17 @@
-//! When the servers of a part want their next call.
+//! An index of the next timer of each actor in a shard, ordered by time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::snapshot::due;
 use crate::protocol::types::Key;
 
-/// The timers of the servers that this part has, owned or copied.
+/// The timers of this shard's actors, owned or copied.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Timers {
     by_time: BTreeSet<(u64, Key)>,
-    /// When to look at each server, and the time in its latest state.
+    /// For each actor: when to check it next, and the due time in its latest state.
     by_key: BTreeMap<Key, (u64, Option<u64>)>,
-    /// Where the next [`later`](Self::later) goes on.
+    /// The cursor at which the next [`later`](Self::later) continues.
     looked: Option<(u64, Key)>,
 }
 
@@ -20,7 +20,7 @@ impl Timers {
         self.by_key.is_empty()
     }
 
-    /// Notes when to look at the server of `key`. None: never.
+    /// Sets when to check the actor of `key`. None: never.
     pub(crate) fn set(&mut self, key: &Key, at: Option<u64>) {
         let before = match at {
             Some(at) => {
@@ -35,7 +35,7 @@ impl Timers {
         self.by_time.extend(at.map(|at| (at, key.clone())));
     }
 
-    /// Notes the timer of a new state of `key`.
+    /// Indexes the timer in a new state of `key`.
     pub(crate) fn note(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
         let due = due(snapshot);
         if due.is_none() && self.is_empty() {
@@ -43,7 +43,7 @@ impl Timers {
         }
         let key = key();
         let before = self.by_key.get(&key).copied();
-        // If it is the same timer, we may look at it earlier: a wrong clock has set it.
+        // If the timer is unchanged, keep an earlier check time: a wrong clock has set the timer.
         let earlier = before
             .filter(|(_, before)| *before == due)
             .map(|(at, _)| at);
@@ -53,7 +53,8 @@ impl Timers {
         }
     }
 
-    /// Some keys whose time is later than `than`, from the latest to earlier ones. The next call goes on with those before.
+    /// Up to `most` keys whose time is later than `than`, latest first. The next call continues
+    /// with earlier ones.
     pub(crate) fn later(&mut self, than: u64, most: usize) -> Vec<(u64, Key)> {
         let before = match self.looked.take() {
             Some(looked) => self.by_time.range(..looked),
@@ -67,7 +68,7 @@ impl Timers {
         later
     }
 
-    /// The first keys whose time has come.
+    /// The first keys that are due.
     pub(crate) fn due(&self, now: u64, most: usize) -> Vec<Key> {
         let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
         due.take(most).map(|(_, key)| key.clone()).collect()
@@ -104,14 +105,15 @@ mod tests {
             [later(5, 1), later(5, 1), later(5, 1)],
             [vec![7], vec![6], vec![]]
         );
-        // A change of the state leaves the same timer as it was, and a new timer counts from now on.
+        // A change of the state leaves the check time of an unchanged timer as it was. A new timer
+        // resets it.
         for (due, at) in [(9, 9), (9, 8), (10, 10)] {
             timers.note(|| a.clone(), &[2, 3, due, 1, 0, 0]);
             assert_eq!(timers.later(7, 9), [(at, a.clone())]);
             timers.set(a, Some(8));
         }
         timers.set(a, Some(7));
-        // A snapshot that wants no call ends the timer.
+        // A snapshot without a timer removes the key from the index.
         timers.note(|| b.clone(), &[1, 1, 7]);
         assert_eq!(timers.due(7, 9), slice::from_ref(a));
         timers.set(a, None);

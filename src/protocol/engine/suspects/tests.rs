@@ -1,4 +1,4 @@
-//! Tests what happens to a call whose node has died with it.
+//! Tests what happens to a call whose node died while it had the call.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,9 @@ use crate::protocol::types::{Epoch, NodeName, RequestId};
 
 const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 
-/// The part of e in a view of a, b, c, d and e, which rank in this order. It has forwarded these requests to b, under the
-/// tokens 1, 2, and so on. The clients' tokens are the numbers of the requests.
+/// The shard of e in a view of a, b, c, d and e, which rank in this order. It has forwarded these
+/// requests to b, with the tokens 1, 2, and so on. The clients' tokens are the numbers of the
+/// requests.
 fn with_requests_at_b(numbers: &[u64]) -> Fixture {
     let mut part = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
     let pending_max = PENDING_MAX.max(numbers.len());
@@ -30,7 +31,7 @@ fn install(part: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
     part.step(Input::Install(view(epoch, members)))
 }
 
-/// The barrier of the view is complete in all parts of the node.
+/// Completes the barrier of the view in all shards of the node.
 fn calm(part: &mut Fixture, members: &[&str]) -> Vec<Effect> {
     let mut effects = part.done_by(members);
     let epoch = part.engine.epoch();
@@ -61,10 +62,10 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
     let effects = install(&mut part, 2, &rest);
     assert_eq!(forwards(&effects), []);
     assert_eq!(answers(&effects), []);
-    // A later request goes on at once.
+    // A later request is routed at once.
     let effects = part.ask(8, request(8));
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
-    // This part has its copies in place, and other parts may not.
+    // This shard has its copies in place, but other shards may not.
     let effects = part.done_by(&["a@h", "c@h", "d@h"]);
     assert!(has_progress(&effects, Progress::Complete));
     assert_eq!(forwards(&effects), []);
@@ -82,13 +83,13 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
 #[test]
 fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_can() {
     let names = ["a@h", "b@h", "c@h"];
-    // The key would live with its home, which is the node of the client.
+    // The key would be owned by its home, which is the client's node.
     let mut part = Fixture::of("a@h");
     part.ask_with(Some("b@h"), 7, request(7));
     install(&mut part, 2, &["a@h", "c@h"]);
     let effects = calm(&mut part, &["c@h"]);
     assert!(matches!(forwards(&effects)[..], [("c@h", ..)]));
-    // If that node says that the server is here, it runs here.
+    // If that node names this one as the owner, the request runs here.
     let token = forwards(&effects)[0].1;
     part.ask(8, request(8));
     let effects = answer(&mut part, "c@h", token, Answer::Elsewhere(id("a@h")));
@@ -133,7 +134,7 @@ fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_requ
     install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
     let effects = calm(&mut part, &["a@h", "c@h", "d@h"]);
     assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
-    // It harms nobody now, and need not wait.
+    // The request is quarantined now, and need not wait.
     let effects = install(&mut part, 3, &["c@h", "d@h", "e@h"]);
     assert!(matches!(
         sent_to("c@h", &effects)[..],
@@ -147,7 +148,7 @@ fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_requ
     };
     assert_eq!(request.condemned(), Some(("b@h, a@h", &b"call"[..])));
     assert!(request.again && request.id == Some(RequestId(7)));
-    // If one more node dies meanwhile, that is not its fault.
+    // If one more node dies meanwhile, the request is not blamed.
     let effects = install(&mut part, 4, &["c@h", "e@h"]);
     assert!(matches!(
         sent_to("c@h", &effects)[..],
@@ -168,7 +169,7 @@ fn suspects_leave_one_after_the_other() {
         panic!("{effects:?}");
     };
     assert_eq!(request.id, Some(RequestId(8)));
-    // A handler that takes long does not hold up the last one for ever.
+    // A slow handler does not block the last request for ever.
     let ticks: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
     let third = |(_, token, request): &(&str, u64, &Request)| {
         *token != second && request.id == Some(RequestId(9))
@@ -176,7 +177,8 @@ fn suspects_leave_one_after_the_other() {
     assert!(forwards(&ticks).iter().any(third), "{ticks:?}");
 }
 
-/// Their clients wait for ten seconds, and the suspects of the other parts wait for these.
+/// Their clients time out after ten seconds, and the other shards wait for this shard's turn to
+/// end.
 #[test]
 fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
     let numbers = Vec::from_iter(1..=1_000);
@@ -195,7 +197,7 @@ fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
     assert_eq!(counts.next(), Some(numbers.len()));
     (0..3).for_each(|_| drop(part.step(Input::Tick)));
     assert!(!part.engine.has_suspects(), "it is the next part's turn");
-    // After another death, they leave one after the other again.
+    // After another death, the requests are again sent one at a time.
     install(&mut part, 3, &["a@h", "d@h", "e@h"]);
     assert_eq!(forwards(&calm(&mut part, &["a@h", "d@h"])).len(), 1);
 }
@@ -209,7 +211,7 @@ fn no_suspect_follows_one_whose_node_may_be_dead() {
     let is_next = |(.., request): &(&str, u64, &Request)| request.id == Some(RequestId(8));
     let ticks: Vec<Effect> = (0..20).flat_map(|_| part.step(Input::Tick)).collect();
     assert!(!forwards(&ticks).iter().any(is_next), "{ticks:?}");
-    // The node lives: only its connection was lost.
+    // The node is alive: only its connection was lost.
     let effects = part.step(Input::Linked);
     assert!(forwards(&effects).iter().any(is_next), "{effects:?}");
 }
@@ -233,7 +235,7 @@ fn a_suspect_that_another_death_interrupts_waits_again() {
     let mut part = with_requests_at_b(&[7]);
     install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
     calm(&mut part, &["a@h", "c@h", "d@h"]);
-    // The node that has it lives on, but copies are missing again.
+    // The node that has the request survives, but copies are missing again.
     let effects = install(&mut part, 3, &["a@h", "d@h", "e@h"]);
     assert_eq!(forwards(&effects), []);
     let effects = calm(&mut part, &["a@h", "d@h"]);
@@ -253,7 +255,8 @@ fn a_node_that_leaves_properly_has_died_with_nothing() {
     ));
 }
 
-/// The view before does not mark it as leaving if too few others would stay to hold all copies.
+/// The previous view does not mark a node as leaving if too few others would stay to hold all
+/// copies.
 #[test]
 fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
     let mut part = with_requests_at_b(&[7]);
@@ -277,7 +280,7 @@ fn a_timer_is_no_suspect_after_proper_leaves() {
         install(&mut part, epoch, &names[gone..]);
         part.done_by(&["b@h", "d@h"]);
     }
-    // The server wanted it at the time 5.
+    // The actor's timer was due at time 5.
     part.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
     let due = part.engine.due_timers(5_000).pop();
     assert_eq!(due.expect("its time has come").dead, []);
@@ -321,11 +324,11 @@ fn a_condemned_request_keeps_the_id_of_its_client() {
     );
 }
 
-/// The home of the key was its owner, and has died when the server got the call that it wanted.
+/// The home of the key was its owner, and died when the actor's timer fired.
 #[test]
 fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
     let mut part = Fixture::of("b@h");
-    // The server wants it at the time 5.
+    // The actor's timer is due at time 5.
     part.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
     assert_eq!(part.engine.due_timers(4), []);
     install(&mut part, 2, &["b@h", "c@h"]);
@@ -355,7 +358,8 @@ fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
     assert_eq!(part.engine.due_timers(9_000), [], "it is there");
 }
 
-/// Three nodes, and two have died. The last one has no backups, and serves nobody. But it knows enough to tell the client.
+/// Two of three nodes have died. The last one has no backups, and serves nobody. But it knows
+/// enough to answer the client.
 #[test]
 fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
     let last = |state: &'static str| {
@@ -377,18 +381,18 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
         panic!("{answers:?}");
     };
     assert_eq!(request.1.condemned(), Some(("b@h, a@h", &b""[..])));
-    // A state that cannot be read here may include the request.
+    // A state that cannot be deserialized here may include the request.
     let unread = last("?");
     assert_eq!(unread, [(8, Answer::Unknown), (7, Answer::Unknown)]);
 }
 
-/// Each time, the server lives with its home, so that nobody is left who counts the deaths.
+/// Each time, the actor runs on its home, so no surviving node counts the deaths.
 #[test]
 fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
     let due = |is_healed: bool| {
         let mut part = Fixture::in_view("c@h", view(1, &names), ranked(&names));
-        // The server wants it at the time 5.
+        // The actor's timer is due at time 5.
         let timed = "\u{2}\u{3}\u{5}\0\0";
         install(&mut part, 2, &names[1..]);
         if is_healed {
@@ -413,14 +417,14 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
     });
     let run = run.expect("it harms nobody");
     assert!(run.condemned().is_some_and(|(dead, _)| dead == "a@h, b@h"));
-    // Before the barrier, nobody has tried it again.
+    // Before the barrier, no node has retried the call.
     assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);
 }
 
 #[test]
 fn a_request_that_came_after_the_death_goes_on_at_once() {
     let mut part = with_requests_at_b(&[7]);
-    // Its connection ends before the next view is decided.
+    // The connection to b ends before the next view is decided.
     part.engine.unlinked(&id("b@h"));
     part.ask_with(Some("b@h"), 8, request(8));
     let effects = install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);

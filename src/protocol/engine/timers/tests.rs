@@ -1,4 +1,4 @@
-//! Tests when the home calls a server that has a timer.
+//! Tests when the home fires the timer of an actor.
 
 use super::not_yet;
 use crate::protocol::engine::tests::*;
@@ -7,7 +7,7 @@ use crate::protocol::types::{Key, NodeName};
 
 #[test]
 fn the_home_rings_when_a_server_wants_a_call() {
-    // The server wants it at the time 5.
+    // The actor's timer is due at time 5.
     let timed = "\u{2}\u{3}\u{5}\0\0";
     let mut a = Fixture::of("a@h");
     a.ask(1, request(1));
@@ -19,7 +19,7 @@ fn the_home_rings_when_a_server_wants_a_call() {
     };
     assert_eq!(a.engine.due_timers(4), []);
     assert_eq!(a.engine.due_timers(5), [due(&key, &[])]);
-    // Perhaps nobody heard it.
+    // The call may have been lost.
     assert_eq!(a.engine.due_timers(6), []);
     assert_eq!(a.engine.due_timers(5_000), [due(&key, &[])]);
     a.ask(2, request(2));
@@ -31,13 +31,14 @@ fn the_home_rings_when_a_server_wants_a_call() {
     b.put("a@h", 1, 1, timed);
     assert_eq!(b.engine.due_timers(5), []);
     b.step(Input::Install(view(2, &["b@h", "c@h"])));
-    // The first home may have died with the call.
+    // The call may have crashed the first home.
     assert_eq!(b.engine.due_timers(5_000), [due(&key, &["a@h"])]);
 }
 
 #[test]
 fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
-    // It was due at the time 5, and is the first since the time 21, 19, or 121 by a clock that is ahead.
+    // The timer was due at time 5. It has been the actor's first timer since time 21, 19, or 121 by
+    // a clock that is ahead.
     for (timed, suspicions) in [
         ("\u{2}\u{7}\u{5}\0\0\0\0\0\x15", 0),
         ("\u{2}\u{7}\u{5}\0\0\0\0\0\x13", 1),
@@ -57,6 +58,6 @@ fn a_timer_rings_in_time_or_when_a_wrong_clock_has_set_it() {
     assert_eq!(not_yet(timer, asked + after), None);
     // Our clock was behind, and is right again.
     assert_eq!(not_yet(timer, asked + 5), Some(asked + after));
-    // The clock that has set it was ahead.
+    // The clock that set the timer was ahead.
     assert_eq!(not_yet((90 * timer.0, after), asked + after), None);
 }

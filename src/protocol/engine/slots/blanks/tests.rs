@@ -1,14 +1,14 @@
-//! Tests when the record of a deleted server is dropped.
+//! Tests when the tombstone of a deleted actor is dropped.
 
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Engine, Input, Msg, Ran};
 use crate::protocol::types::Epoch;
 
-/// The record of a deleted server: the reply to a request, and no state.
+/// The tombstone of a deleted actor: the reply to a request, and no state.
 const BLANK: &str = "\0ring";
 
-/// A part that keeps the record of a deleted server, and has installed the next view.
+/// A shard that keeps a tombstone, and has installed the next view.
 fn keeper_of_a_deleted_server() -> Fixture {
     let mut part = Fixture::of("b@h");
     part.hear("a@h", part.hold(1, 7, BLANK));
@@ -30,7 +30,7 @@ fn done(clean: bool) -> Msg {
     Msg::Done { heard: true, clean }
 }
 
-/// Whether the `Done` of this part says that it is clean.
+/// Whether the `Done` of this shard reports that it is clean.
 fn is_clean(effects: &[Effect]) -> bool {
     let done = sent_to("a@h", effects)
         .into_iter()
@@ -64,7 +64,7 @@ fn it_stays_while_a_member_may_have_an_older_copy_or_an_old_request() {
     part.hear("a@h", done(false));
     assert!(!erased(&part.hear("c@h", done(true))));
     assert!(part.engine.record(&part.key).is_some());
-    // After two more views, the record is dropped.
+    // After two more views, the tombstone is dropped.
     install_next(&mut part);
     part.done_by(&["a@h", "c@h"]);
     install_next(&mut part);
@@ -190,7 +190,7 @@ fn a_node_that_serves_alone_drops_it_by_itself() {
     assert!(engine.record(&key).is_some());
     engine.handle(true, Input::Tick, &mut out);
     assert_eq!(engine.record(&key), None);
-    // A client may know the versions of the deleted one.
+    // A client may know the versions of the deleted actor.
     engine.ask(2, key.clone(), request(2), None, &mut out);
     assert_eq!(engine.owned_state(&key).map(|(_, ver, _)| ver), Some(2));
 }

@@ -1,4 +1,4 @@
-//! Tests what a new view does to one key.
+//! Tests how one key is reconciled with a new view.
 
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::engine::tests::*;

@@ -27,7 +27,7 @@ fn what_is_not_in_place_is_sent_again_a_bounded_number_at_a_time() {
     for _ in 0..2 {
         assert_eq!(part.step(Input::Tick).len(), RESENT_AT_A_TICK);
     }
-    // When a peer is connected again, all unacknowledged copies are sent again at once.
+    // When a peer reconnects, all unacknowledged copies are retransmitted at once.
     assert_eq!(heal(&mut part, Input::Linked), all);
 }
 
@@ -89,7 +89,8 @@ fn a_copy_is_not_sent_back() {
     assert!(part.engine.done_sent());
 }
 
-/// Gives the shard an input and time to heal, without the audit that visits all slots. Returns the keys whose copies it sends.
+/// Gives the shard an input and lets it repair, without the audit that visits all slots. Returns
+/// the keys whose copies it sends.
 fn copied(part: &mut Fixture, input: Input) -> Vec<Key> {
     let mut out = Vec::new();
     part.engine.handle(true, input, &mut out);

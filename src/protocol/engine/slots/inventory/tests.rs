@@ -1,4 +1,4 @@
-//! Tests that a part looks again at the keys that lag, and at no others.
+//! Tests that a shard revisits the lagging keys, and no others.
 
 use crate::protocol::engine::Input;
 use crate::protocol::engine::tests::*;
@@ -35,7 +35,7 @@ fn a_write_is_put_again_when_that_write_is_old_not_when_the_key_lags_for_long() 
         let effects = part.step(Input::Tick);
         again.push(part.copies_to("b@h", &effects).len());
     }
-    // The part sends the state again two ticks after the second write, and two ticks after that.
+    // The shard retransmits the state two ticks after the second write, and again two ticks later.
     assert_eq!(again, [0, 1, 0, 1]);
 }
 

@@ -5,7 +5,7 @@ use crate::protocol::engine::tests::*;
 use crate::protocol::placement::Placement;
 use crate::protocol::types::{Key, Kind};
 
-/// A keeper whose sweep never looks at a key by itself.
+/// A keeper whose sweep never visits a key by itself.
 fn keeper_of(keys: usize) -> Fixture {
     let mut part = Fixture::keeper_of(keys);
     part.engine.sweep_at_once(0);
