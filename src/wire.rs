@@ -1,37 +1,43 @@
-//! The messages between nodes, and how they may change.
+//! The wire format of the messages between nodes, and the compatibility rules for rolling upgrades.
 //!
 //! ```text
-//!   frame of a part:  version, header, message, message, …    each after its length
-//!   control frame:    version, message
+//!   shard frame:    version, header, message, message, …    each with a length prefix
+//!   control frame:  version, message
 //! ```
-//! One more control frame has no version: the times of two clocks, see `net/clocks.rs`.
+//! One more control frame has no version. It carries the times of two clocks: see `net/clocks.rs`.
 //!
-//! The decoder returns errors, never panics, and allocates nothing by a length that the sender claims.
+//! The decoder returns errors, never panics, and never allocates according to a length that the
+//! sender claims.
 //!
 //! # How to change a message
 //!
-//! A cluster is upgraded node by node, so nodes of two neighbouring releases talk to each other. `protocol/growing.rs` says how they
-//! write. `tests/wire` has what each release sends, and `wire/tests/recorded.rs` checks that we read all of it.
+//! A cluster is upgraded node by node, so nodes of two adjacent releases talk to each other.
+//! `protocol/growing.rs` describes the serialization. `tests/wire` has recordings of what each
+//! release sends, and `wire/tests/recorded.rs` checks that we read all of them.
 //!
-//! **A new field** is the last one of its struct, and may be left out: `protocol/growing.rs` shows how. Old nodes skip it. If the struct
-//! has a `later`, the new field comes before it: old nodes keep such a struct or pass it on, and lose nothing. What they pass on without
-//! a `later` (a `NodeId`, the `Terms`, a ring) gets no new field: put that beside it.
+//! **A new field** comes last in its struct, and may be omitted: `protocol/growing.rs` shows how.
+//! Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes store
+//! or forward such a struct without losing anything. A type that they forward without a `later` (a
+//! `NodeId`, the `Terms`, a dedup window) gets no new field: put the field next to it.
 //!
-//! **A new variant** is the last one of its enum, before a variant that serde skips. Old nodes do not know it:
+//! **A new variant** comes last in its enum, but before a variant that serde skips. Old nodes do
+//! not know it:
 //!
-//! - Of a new kind of message, they say so ([`NotKnown`](crate::protocol::growing::NotKnown)), and go on. A request begins with its token,
-//!   so that its sender knows which one they mean.
-//! - A new variant inside a message makes the whole message unknown to them, or an answer [`Unknown`](crate::protocol::engine::Answer).
-//!   So answer old questions in the old way.
+//! - They report a new kind of message as [`NotKnown`](crate::protocol::growing::NotKnown), and
+//!   continue. A request begins with its token, so that its sender can tell which one they mean.
+//! - A new variant inside a message makes the whole message unknown to them, or turns an answer
+//!   into [`Unknown`](crate::protocol::engine::Answer). So answer old requests in the old way.
 //! - A new form of a copy goes through [`FrameWriter::push_copy`], or old nodes would acknowledge it unread.
 //!
-//! **A new way to do something** that all nodes must know, such as a new rule for keepers, begins when all members know it: let a new
-//! field of `Member` say so, as `protocol/members/terms.rs` does for settings.
+//! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
+//! members support it. Announce the support in a new field of `Member` (a feature flag), as
+//! `protocol/members/terms.rs` does for settings.
 //!
-//! **All else** (a field that goes, changes its type, or means something new) needs a new [`VERSION`]. The release that brings it still
-//! reads and writes the version before, to and from nodes that know no newer one: the handshake finds that version (`Release::agree`).
-//! The release after that may drop the old way. Then it also raises the oldest version in `wire/versions.rs`, and deletes the records of
-//! the releases that it no longer understands.
+//! **Anything else** (a field that is removed, or changes its type or meaning) needs a new
+//! [`VERSION`]. The release that introduces it still reads and writes the previous version, for
+//! nodes that know no newer one. The handshake negotiates the version (`Release::agree`). The
+//! following release may drop the old format. It then also raises the oldest version in
+//! `wire/versions.rs`, and deletes the recordings of the releases that it no longer understands.
 
 use serde::{Deserialize, Serialize};
 
@@ -51,13 +57,14 @@ mod versions;
 
 pub(crate) use versions::{Release, TooFarApart, VERSION};
 
-/// The largest control message.
+/// The size limit of a control message.
 const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-// One part has room for a call and a reply of the largest size, beside the share of parked messages.
+// One shard has room for a call and a reply of the largest size, in addition to the share of parked
+// messages.
 const _: () = assert!(WAITING_BYTES_MIN >= PARTS * 4 * VALUE_BYTES_MAX);
 
-/// Why bytes cannot be decoded. Only the messages before the defect were used.
+/// Why bytes cannot be decoded. Only the messages before the error were used.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
     /// Another version of the protocol.
@@ -65,10 +72,10 @@ pub(crate) enum DecodeError {
         "it has version {0} of the wire, and this node reads version {VERSION}: run the same release on every node"
     )]
     Version(u8),
-    /// The bytes are no valid encoding.
+    /// The bytes are not a valid encoding.
     #[error("{len} bytes arrived where {expected} was expected")]
     Malformed { len: usize, expected: &'static str },
-    /// A message that only later releases know. Its sender must hear of that.
+    /// A message that only later releases know. Its sender must be notified.
     #[error("a message of kind {} arrived, which only later releases know", .0.kind)]
     NotKnown(NotKnown),
 }
@@ -78,14 +85,15 @@ fn malformed(bytes: &[u8], expected: &'static str) -> DecodeError {
     DecodeError::Malformed { len, expected }
 }
 
-/// The beginning of a frame.
+/// The serialized header of a frame.
 #[derive(Serialize, Deserialize)]
 struct Header {
     /// The sender's cluster.
     cluster: ClusterId,
     epoch: Epoch,
     number: u64,
-    /// The acknowledgement: the number of the frame, and the exceptions among its copies. No exceptions: the copies are void.
+    /// The acknowledgement: the number of the frame, and the exceptions among its copies. None
+    /// instead of a list of exceptions: the copies are void.
     taken: Option<(u64, Option<Vec<u32>>)>,
 }
 
@@ -116,19 +124,19 @@ impl Header {
     }
 }
 
-/// Why writing does not fail.
+/// Why serialization cannot fail.
 const OURS: &str = "our own messages have a form";
 
-/// The byte before a copy that is neither a Put nor a Hold. No message has this number.
+/// The tag before a copy that is neither a Put nor a Hold. No message has this variant index.
 const COPY: u8 = 0x7f;
 
-/// The number of a [`Msg::Put`].
+/// The variant index of [`Msg::Put`].
 const PUT: u8 = 3;
 
-/// The number of a [`Msg::Hold`].
+/// The variant index of [`Msg::Hold`].
 const HOLD: u8 = 5;
 
-/// A Put or a Hold. They are frequent, so they are read and written without a [`Msg`].
+/// A Put or a Hold. They are frequent, so they are serialized and deserialized without a [`Msg`].
 #[derive(Serialize, Deserialize)]
 struct PutOrHold<'a> {
     number: u8,
@@ -193,7 +201,7 @@ impl Frame {
     }
 }
 
-/// Reads a frame. Its messages go up to its end, or to the first defect.
+/// Reads a frame. Its messages continue to its end, or to the first error.
 pub(crate) fn read_frame(bytes: &[u8]) -> Result<(ClusterId, Head, Messages<'_>), DecodeError> {
     let mut rest = check_version(bytes)?;
     let header = growing::next(&mut rest).ok_or(malformed(bytes, "a frame with a header"))?;
@@ -253,14 +261,14 @@ impl<'a> Iterator for Messages<'a> {
     }
 }
 
-/// The bytes of a control message.
+/// Serializes a control message.
 pub(crate) fn control(msg: &members::Msg) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     growing::write(msg, &mut bytes).expect(OURS);
     bytes
 }
 
-/// Reads a control message.
+/// Deserializes a control message.
 pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
     let msg = check_version(bytes)?;
     // No view is that large. A list of tiny entries would take many times more memory than its encoding.
@@ -277,7 +285,7 @@ fn read_message<'a, M: Deserialize<'a>>(msg: &'a [u8]) -> Result<M, DecodeError>
     })
 }
 
-/// Returns what follows the version.
+/// Checks the version, and returns the bytes after it.
 fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => Ok(rest),

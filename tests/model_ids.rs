@@ -1,11 +1,12 @@
-//! I3, model-checked: of requests that nodes forward under ids of their own none is applied twice, and none that may be
-//! asked for again is forgotten, however late messages arrive, how often, and in which order. Requests under the id of a client are
-//! applied once within the time for which ids are remembered: see [`clients`].
+//! I3, model-checked: deduplication. Of the requests that nodes forward under their own ids, none
+//! is applied twice, and none that may still be retried is evicted, however messages are delayed,
+//! duplicated or reordered. Requests with a client id are applied once within the retention time of
+//! ids: see [`clients`].
 //!
-//! The [`Issuer`]s and the [`Ring`] are the real ones. A message that was sent can arrive at any time from then on, again
-//! and again, or never; the server can crash, and then goes on from its backup. Only what is backed up is answered. Where the
-//! server remembers fewer replies than are under way, it may refuse a request only if it has carried out that one or a later
-//! one of the same node.
+//! The [`Issuer`]s and the [`Ring`] are the real ones. A sent message can arrive at any later time,
+//! repeatedly, or never. The actor can crash, and then restarts from its backup. Only backed-up
+//! requests are answered. If the actor keeps fewer replies than there are requests in flight, it
+//! may refuse a request only if it has executed that one or a later one of the same node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,26 +23,26 @@ const FORGETS: &str = "replies that were heard are forgotten";
 #[derive(Clone, Copy)]
 struct Config {
     issuers: usize,
-    /// How many requests each of them gives an id.
+    /// How many requests each issuer makes.
     requests: usize,
-    /// How often requests are sent once more, all together.
+    /// The total number of retransmissions.
     resends: u8,
     crashes: u8,
-    /// How many requests are given up, all together.
+    /// The total number of requests that are abandoned.
     given_up: u8,
-    /// How many replies the server remembers.
+    /// The size of the dedup window.
     ring_len: usize,
     planted: Planted,
 }
 
-/// A server: its memory, and how often it applied what.
+/// An actor: its dedup window, and how often it applied each request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Server {
     ring: Ring,
     applied: BTreeMap<RequestId, u8>,
 }
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Sent {
     id: RequestId,
@@ -59,7 +60,7 @@ struct State {
     resends: u8,
     crashes: u8,
     given_up: u8,
-    /// A request that may be asked for again was refused, since nobody knows what became of it.
+    /// A request that may still be retried was refused, since its outcome is unknown.
     refused: bool,
 }
 
@@ -198,7 +199,7 @@ impl Model for Config {
 }
 
 impl Config {
-    /// Whether the server may forget replies that nobody has heard.
+    /// Whether the actor may evict replies that were never received.
     fn forgets(&self) -> bool {
         self.ring_len < RING_LEN
     }
@@ -221,10 +222,10 @@ const TWO: Config = Config {
     ..ONE
 };
 
-/// So many states are visited at `TEST_DEPTH=quick`, and all at the other depths.
+/// This many states are visited at `TEST_DEPTH=quick`, and all at the other depths.
 const FIRST: usize = 3_000;
 
-/// Explores every state: there are exactly so many, and none of them is wrong.
+/// Explores every state, and asserts their exact number and that none violates a property.
 fn check(config: Config, states: usize) {
     let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().threads(2).target_state_count(states_max);
@@ -256,7 +257,8 @@ fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
     }
 }
 
-/// Requests under ids of clients. Each try can come at any time, through any node, and looks like a new request there.
+/// Requests with client ids. Each attempt can arrive at any time, through any node, and looks like
+/// a new request there.
 mod clients {
     use statekeeper::protocol::ring::REMEMBERED_MS;
 
@@ -265,21 +267,21 @@ mod clients {
     pub(super) const IN_TIME: &str = "I3: within the time, no request of a client is applied twice";
     const LATER: &str = "an id is forgotten some time";
 
-    /// One pause is within the time, and two are not.
+    /// One pause is within the retention time, and two are not.
     const PAUSE: u64 = REMEMBERED_MS / 4 * 3;
 
     #[derive(Clone, Copy)]
     pub(super) struct Clients {
         pub requests: u128,
-        /// How often requests are tried, all together.
+        /// The total number of attempts.
         pub tries: u8,
         pub crashes: u8,
-        /// How often most of the time passes.
+        /// How many pauses may pass.
         pub pauses: u64,
         pub planted: Planted,
     }
 
-    /// A server: its memory, and when it applied what.
+    /// An actor: its dedup window, and when it applied each request.
     #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
     struct Server {
         ring: Ring,
@@ -293,15 +295,16 @@ mod clients {
         backup: Server,
         tries: u8,
         crashes: u8,
-        /// How often most of the time has passed.
+        /// How many pauses have passed.
         now: u64,
-        /// After how many of these pauses a request was applied again.
+        /// After how many pauses a request was applied again.
         again_after: Option<u64>,
     }
 
     #[derive(Clone, Copy, PartialEq, Debug)]
     pub(super) enum Action {
-        /// A client tries, on the node of the server or on another one, which gives the try an id of its own.
+        /// A client makes an attempt, on the actor's node or on another one, which gives the
+        /// attempt an id of its own.
         Try {
             once: RequestId,
             is_forwarded: bool,
@@ -359,7 +362,7 @@ mod clients {
                     };
                     if s.server.ring.judge(ids, self.planted) == Known::New {
                         s.server.ring.pass(1 + s.now * PAUSE);
-                        // There is room for one reply, so that the next try pushes it out.
+                        // There is room for one reply, so the next attempt evicts it.
                         s.server.ring.remember(ids, b"reply", 1);
                         if let Some(at) = s.server.applied.insert(once, s.now) {
                             let after = s.now - at;

@@ -1,13 +1,14 @@
-//! The rules that a part has around its engine, model-checked: casts, timers, watchers, and the hints that it learns.
+//! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints.
 //!
 //! ```text
-//!   views ──────────Install──▶ ┌──────────┐ ──next_frame──▶ links: whole frames, in order,
-//!   clients, watchers ─Call──▶ │ Part × 3 │ ◀──take_in───── each link at any speed
-//!   server with a Backup ◀───▶ └──────────┘ ──Cast────────▶ another server, which only listens
+//!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
+//!   clients, watchers ─Call──▶ │ Shard × 3 │ ◀──receive_frame── each link at any speed
+//!   actor with a Backup ◀────▶ └───────────┘ ──Cast───────────▶ another actor, which only listens
 //! ```
 //!
-//! The parts run as in the program: the model splits no frame, and wipes nothing from them. So it can afford only one key and one new
-//! view. `model_data.rs` has more views, and messages that are lost, repeated or overtaken.
+//! The shards run as in production: the model splits no frame, and clears none of their state. So
+//! it can afford only one key and one new view. `model_data.rs` has more views, and messages that
+//! are lost, duplicated or reordered.
 //!
 //! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first ones.
 
@@ -29,7 +30,7 @@ use server::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
 
-/// Three members, to which nothing happens.
+/// Three members without faults.
 const CALM: Cfg = Cfg {
     calls: &[],
     overlap: true,
@@ -69,7 +70,7 @@ const WATCHED: Cfg = Cfg {
     ..CALM
 };
 
-/// The first call makes an owner, the second one teaches a hint, and the third one finds it.
+/// The first call creates an owner, the second one leaves a hint, and the third one uses the hint.
 const HINTED: Cfg = Cfg {
     calls: &[Add, Add, Add],
     overlap: false,
@@ -99,7 +100,8 @@ fn explore(cfg: Cfg, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
     checker
 }
 
-/// Every state keeps every invariant, these cases occur, and there are exactly so many states.
+/// Asserts that every state keeps every invariant, that these cases occur, and the exact number of
+/// states.
 fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
     let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
     let checker = explore(cfg, &invariants);
@@ -258,7 +260,7 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
     holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_056);
 }
 
-/// Each deliberate defect of these rules violates a check.
+/// Each planted defect of these rules violates a check.
 #[cfg(debug_assertions)]
 mod defects {
     use statekeeper::protocol::defect::Defect;

@@ -1,5 +1,7 @@
-//! The tests of the protocol alone: models, whole clusters in virtual time, and messages that nobody sends. A real node gives the tables
-//! of its process a secret, which changes their order. So these tests have a program without nodes, and a seed gives the same run again.
+//! The tests of the protocol alone: model checks, deterministic simulation of whole clusters, and
+//! messages that no correct node sends. A real node seeds the hash tables of its process with a
+//! secret, which changes their order. So these tests have their own binary without nodes, in which
+//! a seed reproduces its run.
 
 mod support {
     pub(crate) mod depth;

@@ -1,7 +1,13 @@
-//! Whole clusters under faults, in virtual time: see [`sim`].
+//! Deterministic simulation of whole clusters under faults, in virtual time: see [`sim`].
 //!
-//! `TEST_DEPTH=nightly cargo test --release --test rules simulation::clusters -- --nocapture` runs a million seeds on all cores; it goes
-//! on with `SIM_FROM=` and the number last shown. `SIM_SEED=17 SIM_TRACE=1000000` runs one, with everything that happened.
+//! This runs a million seeds on all cores:
+//!
+//! ```text
+//! TEST_DEPTH=nightly cargo test --release --test rules simulation::clusters -- --nocapture
+//! ```
+//!
+//! To resume, set `SIM_FROM=` to the last number shown. `SIM_SEED=17 SIM_TRACE=1000000` runs one
+//! seed, with its full trace.
 
 use std::thread;
 
@@ -13,7 +19,8 @@ use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::defect::Planted;
 
-/// What must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers, watchers, hints and exports say nothing otherwise.
+/// Coverage: what must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers,
+/// watchers, hints and exports would hold vacuously otherwise.
 const CASES: [&str; 11] = [
     "exports",
     "casts of handlers",
@@ -102,17 +109,21 @@ const OF_DISKS: [Defect; 6] = [
     Defect::AnswersFirst,
 ];
 
-/// In how many runs a planted defect must show. Any change of a message deals new runs, and rare defects need many.
+/// Within how many runs a planted defect must show. Any change of a message changes the runs, and
+/// rare defects need many.
 #[cfg(debug_assertions)]
 const DEFECT_SEEDS: u64 = 6_000;
 
-/// What no run is expected to find: a late message of an earlier epoch that happens to fit, an unconfirmed grant whose home is
-/// lost just then, an outcome that is told as unknown and need not be, an outsider that counts votes, accepted views of several
-/// ballots, a lease that is wrong for a moment, two machines with one name, an old copy of a deleted server, a list that names too
-/// few, the files of one machine, last nodes that leave, a second cluster, a newcomer that some cannot reach, calls that end their
-/// node, members with other settings, a leaving owner whose keepers lack its latest version, a try that is later than any
-/// pause, repeated timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a degraded read or an early drop.
-/// Runs with disks are slow, and miss thirteen more. The model checks find them, or the tests of the rule.
+/// The defects that no run is expected to find: a late message of an earlier epoch that happens to
+/// fit, an unconfirmed grant whose home is lost just then, an outcome that is needlessly reported
+/// as unknown, an outsider that counts votes, accepted views of several ballots, a lease that is
+/// wrong for a moment, two machines with one name, an old copy of a deleted actor, a seed list that
+/// names too few, the membership records of one machine, last nodes that leave, a second cluster, a
+/// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
+/// whose keepers lack its latest version, an attempt that is later than any pause, repeating
+/// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
+/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. The model
+/// checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
 const UNSEEN: [Defect; 44] = [
     Defect::RouteIgnored,
@@ -161,12 +172,13 @@ const UNSEEN: [Defect; 44] = [
     Defect::OutdatedLeftOut,
 ];
 
-/// One kind of runs.
+/// One kind of run.
 type Play = fn(u64, Planted, bool) -> Result<Counts, Failure>;
 
-/// Plays so many seeds. From `case_seeds` on, they must have all `cases`. `test` is the name by which a seed is replayed.
+/// Simulates this many seeds. If there are at least `case_seeds`, they must cover all `cases`.
+/// `test` is the name by which a seed is replayed.
 fn play_all(test: &str, play: Play, seeds: u64, (cases, case_seeds): (&[&str], u64)) {
-    // Runs a seed again that failed, this time with a trace; or runs one for the first time with it.
+    // Runs a seed with a trace: again after it failed, or for the first time.
     let replay = |seed| {
         play(seed, Planted::NONE, true)
             .unwrap_or_else(|failure| panic!("{}", tell(test, seed, &failure)))
@@ -250,8 +262,8 @@ fn full_stores_give_up_nothing_that_is_on_a_disk() {
     );
 }
 
-/// Every defect that can show in a whole cluster is found; some of them at `TEST_DEPTH=quick`. `SIM_DEFECT=NoGrace` looks for
-/// one.
+/// Every defect that can show in a whole cluster is found. `TEST_DEPTH=quick` checks only some, and
+/// `SIM_DEFECT=NoGrace` only that one.
 #[cfg(debug_assertions)]
 #[test]
 fn each_defect_is_found() {

@@ -1,36 +1,42 @@
-//! Decides which actors move, and where to. `engine/moves.rs` carries a move out.
+//! Rebalancing policy: decides which actors move, and where to. `engine/moves.rs` performs the
+//! move.
 //!
 //! Rule: **Rebalancing** (placement).
 //!
 //! - *Locality outranks balance.* An actor that is nearly always called through one node belongs there. Only an actor with mixed
 //!   callers moves to even the load.
-//! - *Only sustained traffic counts.* The callers of an actor must show the same pattern for [`SUSTAINED_TICKS`]. A moved actor begins
-//!   without a history, so it stays at least that long, unless an operator asks.
-//! - *The members agree without a coordinator.* Each one computes the same [`transfers`] from the counts that all report, and carries out
-//!   its own. A band around the mean keeps noise from moving anything.
+//! - *Only sustained traffic counts.* The callers of an actor must show the same pattern for
+//!   [`SUSTAINED_TICKS`]. A moved actor starts without a history, so it stays at least that long,
+//!   unless an operator asks for a rebalance.
+//! - *The members agree without a coordinator.* Each computes the same [`transfers`] from the
+//!   counts that all report, and performs its own. A band around the mean (hysteresis) keeps noise
+//!   from moving anything.
 //!
-//! This file has no state but the values that it defines.
+//! This file has no state beyond the values that it defines.
 
 use super::part::TICK_MS;
 use super::types::RequestId;
 
-/// For how long the callers of an actor must show one pattern before the actor moves.
+/// Debouncing: how long the callers of an actor must show one pattern before the actor moves.
 pub const SUSTAINED_TICKS: u32 = (10_000 / TICK_MS) as u32;
 
-/// An actor is busy for this long after a call.
+/// An actor counts as load for this long after a call.
 pub const BUSY_TICKS: u32 = (30_000 / TICK_MS) as u32;
 
-/// A call through another node costs the leading node so many points. So its score grows while it makes more than 3 of 4 calls.
+/// The points that the leading node loses for a call through another node. So its score grows while
+/// it makes more than 3 of 4 calls.
 const PENALTY: u8 = 3;
 
-/// The same for its strict score, which grows while it makes more than 8 of 9 calls. The gap between the two shares keeps an actor from
-/// moving to its caller and away again.
+/// The same penalty for the strict score, which grows while the leading node makes more than 8 of 9
+/// calls. The gap between the two shares (hysteresis) keeps an actor from moving to its caller and
+/// away again.
 const STRICT_PENALTY: u8 = 8;
 
-/// From this score on, an actor does not move for balance.
+/// At this score or above, an actor does not move for balance.
 const LEANS: u8 = 4;
 
-/// From this strict score on, an actor moves to its caller. Two nodes with random calls reach it about once in a million calls.
+/// At this strict score or above, an actor moves to its caller. Two nodes with random calls reach
+/// it about once in a million calls.
 const FOLLOWS: u8 = 20;
 
 /// The highest score. A new caller takes the lead after eleven calls.
@@ -39,10 +45,12 @@ const SCORE_MAX: u8 = 32;
 /// Fewer calls do not show that the callers are mixed.
 const MIXED_CALLS_MIN: u16 = 8;
 
-/// An actor that has moved needs so many calls before it moves for balance. Its first calls may look mixed although it has followed them.
+/// A moved actor needs this many calls before it moves for balance. Its first calls may look mixed
+/// although it has followed its caller.
 const CALLS_AFTER_MOVE: u16 = 32;
 
-/// Rebalancing begins when a member is further from its share than this percentage, and ends when all are within the second one.
+/// Hysteresis: rebalancing starts when a member is further from its share than this percentage, and
+/// ends when all members are within the second one.
 const BEGINS_AT: u64 = 10;
 const ENDS_AT: u64 = 2;
 
@@ -51,24 +59,25 @@ const ENDS_AT: u64 = 2;
 pub struct Caller(u32);
 
 impl Caller {
-    /// The node of the actor.
+    /// The node that owns the actor.
     pub const LOCAL: Self = Self(0);
 
-    /// The caller of a request with this id. Only a forwarded request has one.
+    /// The caller of a request with this id. Only a forwarded request has an id.
     pub fn of(id: Option<RequestId>) -> Self {
         // An issuer has 28 bits.
         id.map_or(Self::LOCAL, |id| Self(id.issuer() as u32 + 1))
     }
 }
 
-/// The recent callers of one actor, in one word. It is the majority vote of Boyer and Moore, with a higher price for dissent.
+/// The recent callers of one actor, packed into one word. This is the Boyer-Moore majority vote,
+/// with a higher penalty for dissent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Callers {
     leader: Caller,
     score: u8,
     strict_score: u8,
     has_dissent: bool,
-    /// How many calls there were. After the highest count it goes on from [`MIXED_CALLS_MIN`].
+    /// The number of calls. On overflow it wraps to [`MIXED_CALLS_MIN`].
     calls: u16,
 }
 
@@ -84,7 +93,7 @@ enum Pattern {
 }
 
 impl Callers {
-    /// Counts a call. That of a timer has no caller.
+    /// Counts a call. A timer's call has no caller.
     #[must_use]
     pub fn after(mut self, caller: Option<Caller>) -> Self {
         self.calls = self.calls.checked_add(1).unwrap_or(MIXED_CALLS_MIN);
@@ -153,11 +162,11 @@ pub enum Affinity {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct History {
     callers: Callers,
-    /// The tick of the last look that found new calls.
+    /// The tick of the last sample that found new calls.
     called_at: u32,
-    /// The tick of the first look that found the present pattern.
+    /// The tick of the first sample that found the current pattern.
     since: u32,
-    /// Whether the actor has moved here, and so was busy before.
+    /// Whether the actor has moved here, which implies that it was busy before.
     has_moved: bool,
 }
 
@@ -172,12 +181,12 @@ impl History {
         }
     }
 
-    /// Notes that the actor has moved here.
+    /// Records that the actor has moved here.
     pub fn arrive(&mut self) {
         self.has_moved = true;
     }
 
-    /// Takes a look at the callers.
+    /// Samples the callers.
     pub fn look(&mut self, callers: Callers, tick: u32) {
         if callers == self.callers {
             return;
@@ -188,7 +197,8 @@ impl History {
         (self.callers, self.called_at) = (callers, tick);
     }
 
-    /// Whether the actor was called repeatedly, and recently. So an import or a wave of single calls moves no other actors.
+    /// Whether the actor was called repeatedly and recently, and so counts as busy for rebalancing.
+    /// An import or a burst of single calls therefore moves no other actors.
     pub fn is_busy(&self, tick: u32) -> bool {
         (self.has_moved || self.callers.calls > 1)
             && tick.wrapping_sub(self.called_at) <= BUSY_TICKS
@@ -215,11 +225,12 @@ impl History {
     }
 }
 
-/// Whether members with these counts of busy actors should rebalance. `is_under_way`: whether they should before.
+/// Whether members with these counts of busy actors should rebalance. `is_under_way` is the
+/// previous result.
 pub fn is_uneven(counts: &[u64], is_under_way: bool) -> bool {
     let (total, members) = (sum(counts), counts.len() as u128);
     let band = u128::from(if is_under_way { ENDS_AT } else { BEGINS_AT });
-    // A member may always be less than one actor away from the mean.
+    // A deviation of less than one actor from the mean is always tolerated.
     let is_off = |count: &u64| {
         let off = (u128::from(*count) * members).abs_diff(total);
         off >= members && off * 100 > total * band
@@ -227,17 +238,18 @@ pub fn is_uneven(counts: &[u64], is_under_way: bool) -> bool {
     counts.iter().any(is_off)
 }
 
-/// How many actors the member at the position `from` should give to each member, so that all have their share.
+/// How many actors the member at position `from` should give to each member, so that all have their
+/// share.
 pub fn transfers(counts: &[u64], from: usize) -> Vec<u64> {
     let (total, members) = (sum(counts), counts.len().max(1) as u128);
-    // The members that have most keep the remainder.
+    // The members with the highest counts keep the remainder.
     let share = |at: usize| {
         let is_ahead = |other: &usize| (counts[*other], *other) > (counts[at], at);
         let rank = (0..counts.len()).filter(is_ahead).count() as u128;
         (total / members + u128::from(rank < total % members)) as u64
     };
     let surplus = |at: usize| counts[at].saturating_sub(share(at));
-    // The surpluses fill the deficits, both in the order of the members.
+    // The surpluses fill the deficits, both in member order.
     let mut others = (0..from).map(surplus).fold(0, u64::saturating_add);
     let mut own = surplus(from);
     let give = |to: usize| {
@@ -250,7 +262,8 @@ pub fn transfers(counts: &[u64], from: usize) -> Vec<u64> {
     (0..counts.len()).map(give).collect()
 }
 
-/// How much of a transfer may happen now, if all members together move at most about `pace` actors.
+/// Rate limit: how much of a transfer may happen now, if all members together move at most about
+/// `pace` actors.
 pub fn paced(counts: &[u64], transfer: u64, pace: u64) -> u64 {
     let mean = sum(counts) / counts.len().max(1) as u128;
     let surplus = counts.iter().map(|it| u128::from(*it).saturating_sub(mean));

@@ -1,5 +1,6 @@
-//! Opaque bytes: calls, replies and states. There are many of them, and most are short, so a [`Blob`] stores short ones
-//! inline: without an allocation, a reference count, or an access to other memory.
+//! Opaque bytes: calls, replies and states. They are numerous and mostly short, so a [`Blob`]
+//! stores short ones inline (small-buffer optimization): no allocation, no reference count and no
+//! pointer to follow.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -12,21 +13,22 @@ use bytes::Bytes;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The greatest length that is stored inline: with it, a [`Blob`] is no larger than a [`Bytes`].
+/// The greatest length that is stored inline. It keeps a [`Blob`] no larger than a [`Bytes`].
 pub(crate) const SHORT_MAX: usize = 3 * size_of::<usize>() - 1;
 
-/// The largest state, call or answer.
+/// The size limit of a state, call or reply.
 pub(crate) const VALUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The largest buffer that a thread keeps for the next blob.
+/// The largest scratch buffer that a thread keeps for the next blob.
 const BUFFER_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// Saves an allocation for each blob. It is empty between two uses, so no result depends on it.
+    /// A scratch buffer that saves an allocation per blob. It is empty between uses, so no result
+    /// depends on it.
     static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Immutable bytes. Clones of long ones share their memory.
+/// Immutable bytes. Clones of a long blob share its memory.
 #[derive(Clone)]
 pub struct Blob(Repr);
 
@@ -43,7 +45,7 @@ impl Blob {
         bytes: [0; SHORT_MAX],
     });
 
-    /// A part of these bytes, which shares their memory if it can.
+    /// A subslice of these bytes, which shares their memory if possible.
     pub(crate) fn slice(&self, part: &[u8]) -> Self {
         match &self.0 {
             Repr::Long(bytes) if part.len() > SHORT_MAX => Self(Repr::Long(bytes.slice_ref(part))),
@@ -51,7 +53,7 @@ impl Blob {
         }
     }
 
-    /// Reads the last inline byte, so that the processor has this memory in its cache when it is needed.
+    /// Reads the last inline byte, to prefetch this memory into the CPU cache.
     pub(crate) fn prefetch(&self) {
         if let Repr::Short { bytes, .. } = &self.0 {
             black_box(bytes[SHORT_MAX - 1]);
@@ -59,12 +61,13 @@ impl Blob {
     }
 }
 
-/// Collects the bytes that `write` appends, if there are no more than `bytes_max`.
+/// Collects the bytes that `write` appends. Fails if there are more than `bytes_max`.
 pub(crate) fn collect_within(
     bytes_max: usize,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
 ) -> Result<Blob, String> {
-    // `write` may run code of the application that encodes something itself. That code gets an empty buffer of its own.
+    // `write` may run application code that serializes something itself. That code gets an empty
+    // buffer of its own.
     let mut buffer = BUFFER.take();
     let written = write(&mut buffer).and_then(|()| check_length(buffer.len(), bytes_max));
     let written = written.map(|()| Blob::from(&buffer[..]));
@@ -187,7 +190,7 @@ impl Visitor<'_> for Read {
     }
 }
 
-/// Borrowed bytes that are encoded like a [`Blob`].
+/// Borrowed bytes that are serialized like a [`Blob`].
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Raw<'a>(#[serde(borrow)] pub &'a [u8]);
 

@@ -1,12 +1,16 @@
-//! The difference between two byte strings: what the new one takes from the old one, and the bytes that only the new one has.
+//! Delta encoding (a binary diff): describes new bytes as ranges of the old bytes, plus the bytes
+//! that only the new version has.
 //!
 //! ```text
-//!   old   beginning │ a │ b │ c │ end         new = old[..7] + "x" + old[8..9_000] + "yz" + old[9_001..]
+//!   old   beginning │ a │ b │ c │ end
 //!   new   beginning │ a │ x │ c │ end
+//!
+//!   new = old[..7] + "x" + old[8..9_000] + "yz" + old[9_001..]
 //! ```
-//! The common beginning and the common end cost nothing. What is between them, we cut where the bytes themselves say so (*content-defined
-//! chunking*): a letter more moves the chunks behind it, and does not change them. So a delta has some bytes for each place that
-//! changed, however far apart the places are.
+//! The common prefix and suffix cost nothing. The bytes between them are split at boundaries that
+//! depend on the content (*content-defined chunking*), so an inserted byte shifts the later chunks
+//! but does not change them. A delta therefore costs a few bytes for each changed place, however
+//! far apart the places are.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,27 +21,27 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::blob::Blob;
 
-/// How much is compared at a time.
+/// How many bytes are compared at a time.
 const BLOCK: usize = 4_096;
 
-/// The least, the usual and the greatest length of a chunk.
+/// The minimum, average and maximum length of a chunk.
 const CHUNK: (usize, usize, usize) = (64, 256, 1_024);
 
 /// A piece of the new bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Piece {
-    /// Old bytes.
+    /// A range of the old bytes.
     Old {
-        /// The first one.
+        /// The offset of the first byte.
         from: u64,
-        /// How many.
+        /// The number of bytes.
         len: u64,
     },
-    /// New bytes.
+    /// Literal new bytes.
     New(Blob),
 }
 
-/// The pieces of the new bytes, in their order.
+/// The pieces of the new bytes, in order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Delta(pub Vec<Piece>);
 
@@ -53,7 +57,7 @@ impl Delta {
         delta.finish()
     }
 
-    /// How many new bytes there are.
+    /// The number of literal new bytes.
     pub(crate) fn len(&self) -> usize {
         let lens = self.0.iter().map(|piece| match piece {
             Piece::Old { .. } => 0,
@@ -62,8 +66,8 @@ impl Delta {
         lens.sum()
     }
 
-    /// The new bytes. None if the delta is for other old bytes, or takes more of them than there are: so a short delta cannot make
-    /// a long string.
+    /// Reconstructs the new bytes. None if the delta does not fit `old`, or copies more bytes in
+    /// total than `old` has. So a short delta cannot expand into a long string.
     pub(super) fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
         let mut left = old.len();
         let mut new = Vec::with_capacity(old.len() + self.len());
@@ -81,7 +85,7 @@ impl Delta {
     }
 }
 
-/// How many bytes two byte strings have in common, at the beginning and at the end.
+/// The lengths of the common prefix and the common suffix of two byte strings.
 fn common(old: &[u8], new: &[u8]) -> (usize, usize) {
     let blocks = old.chunks(BLOCK).zip(new.chunks(BLOCK));
     let same = blocks.take_while(|(old, new)| old == new).count();
@@ -100,18 +104,19 @@ fn common(old: &[u8], new: &[u8]) -> (usize, usize) {
     )
 }
 
-/// A [`Delta`] that is being made.
+/// A [`Delta`] under construction.
 #[derive(Default)]
 struct Pieces {
     done: Vec<Piece>,
-    /// New bytes that follow.
+    /// Literal bytes that follow the finished pieces.
     new: Vec<u8>,
-    /// How many old bytes were taken.
+    /// How many old bytes the delta references so far.
     taken: usize,
 }
 
 impl Pieces {
-    /// Takes old bytes, or copies them if too many were taken before.
+    /// References a range of old bytes, or copies it as a literal if the delta would reference more
+    /// bytes than `old` has.
     fn take(&mut self, old: &[u8], range: Range<usize>) {
         let range = self.trim(old, range);
         if range.is_empty() {
@@ -132,7 +137,7 @@ impl Pieces {
         }
     }
 
-    /// Takes the chunks of `new` that this range of `old` has, too.
+    /// Appends `new`, and references those of its chunks that also occur in this range of `old`.
     fn chunks(&mut self, old: &[u8], range: Range<usize>, new: &[u8]) {
         let (_, usual, _) = CHUNK;
         if range.len() <= usual || new.len() <= usual {
@@ -150,8 +155,8 @@ impl Pieces {
         }
     }
 
-    /// Of the new bytes before this range, takes those that begin or end the gap in the old ones. Returns the range that is left to
-    /// take.
+    /// Turns pending literal bytes into references where they match the start or the end of the gap
+    /// before `range` in the old bytes. Returns the range that is left to reference.
     fn trim(&mut self, old: &[u8], range: Range<usize>) -> Range<usize> {
         let Some(from) = self.next().filter(|from| *from < range.start) else {
             return range;
@@ -172,7 +177,7 @@ impl Pieces {
         range.start - end..range.end
     }
 
-    /// The old bytes after those that were taken last.
+    /// The offset after the last piece, if that piece references old bytes.
     fn next(&self) -> Option<usize> {
         match self.done.last() {
             Some(Piece::Old { from, len }) => Some((from + len) as usize),
@@ -193,7 +198,7 @@ impl Pieces {
     }
 }
 
-/// Cuts bytes into chunks, each with its place.
+/// Splits bytes into content-defined chunks, each with its offset.
 fn cut(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     let (least, usual, greatest) = CHUNK;
     let chunks = FastCDC::new(bytes, least, usual, greatest);

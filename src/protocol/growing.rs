@@ -1,25 +1,28 @@
-//! The form in which nodes write messages and records. A struct can get more fields, and old and new nodes read it all the same.
+//! The extensible codec: the binary serialization format of messages and records. A struct can gain
+//! fields, and old and new nodes still read it (forward and backward compatibility).
 //!
 //! ```text
-//!   struct        its length in bytes, and its fields in order
-//!   variant       its number, and what it has; named fields are a struct
-//!   list          how many, and the elements
-//!   text, bytes   the length, and the bytes
-//!   number        7 bits in each byte, the lowest first
+//!   struct        its length in bytes, then its fields in order
+//!   variant       its index, then its payload; named fields are a struct
+//!   list          the count, then the elements
+//!   text, bytes   the length, then the bytes
+//!   number        a varint: 7 bits in each byte, the lowest first
 //! ```
-//! A reader takes the fields that it knows, and skips the rest of the struct. A field that is missing at the end takes its default. The
-//! outermost struct has no length, since it ends with its bytes.
+//! A reader takes the fields that it knows, and skips the remainder of the struct. A missing
+//! trailing field takes its default. The outermost struct has no length prefix, since it ends with
+//! the input.
 //!
-//! So this is how a struct gets another field:
+//! To add a field to a struct:
 //!
 //! ```ignore
 //! #[serde(default, skip_serializing_if = "growing::is_default")]
 //! zone: Option<String>,
 //! ```
-//! It comes last, but before a [`Later`]. While nobody uses it, the bytes are those of the release before. Its default must be written as
-//! a zero. That is so for numbers, flags, options, texts and lists.
+//! The new field comes last, but before a [`Later`]. While it is unused, the bytes equal those of
+//! the previous release. Its default must serialize as a zero byte, which holds for numbers,
+//! booleans, options, strings and lists.
 //!
-//! A reader borrows from the bytes, and allocates for nothing that they do not have.
+//! A reader borrows from the input, and never allocates for data that the input does not contain.
 
 use serde::{Deserialize, Serialize};
 
@@ -35,23 +38,24 @@ use read::Reader;
 use write::Writer;
 pub use write::with_length;
 
-/// Appends a value, which ends with the bytes.
+/// Serializes a value and appends it. The value has no length prefix, so it must end the input.
 ///
 /// # Errors
-/// The type has something that this form does not have: a map, a fraction, a negative number.
+/// The type contains something that the codec does not support: a map, a float or a signed number.
 pub fn write<T: Serialize + ?Sized>(value: &T, to: &mut Vec<u8>) -> Result<(), Error> {
     value.serialize(&mut Writer::new(to))
 }
 
-/// Reads a value from all of the bytes. What follows the value is what later releases add.
+/// Deserializes a value from the whole input. Trailing bytes are fields of later releases.
 ///
 /// # Errors
-/// The bytes are no such value, or have a variant that only later releases know.
+/// The bytes are not a value of this type, or contain a variant that only later releases know.
 pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
     T::deserialize(&mut Reader::new(bytes))
 }
 
-/// Takes what [`with_length`] has written off the beginning of `bytes`. None if it is cut off.
+/// Takes a length-prefixed value, as [`with_length`] writes it, off the front of `bytes`. None if
+/// it is truncated.
 #[inline]
 pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut reader = Reader::new(bytes);
@@ -60,7 +64,7 @@ pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(own)
 }
 
-/// Takes a number off the beginning of `bytes`. None if it is cut off.
+/// Takes a varint off the front of `bytes`. None if it is truncated.
 #[inline]
 pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
     let mut reader = Reader::new(bytes);
@@ -69,22 +73,24 @@ pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
     Some(number)
 }
 
-/// Whether a new field can be left out.
+/// Whether a new field can be omitted.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A message that a node does not know, since a later release has sent it. The node says so to the sender, and goes on.
+/// Identifies a message of a later release that this node does not know. The node reports it to the
+/// sender, and continues.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct NotKnown {
-    /// The number of its variant.
+    /// The index of the message's variant.
     pub kind: u64,
-    /// The number that it begins with. A message that wants an answer begins with its token, so its sender knows which one this was.
+    /// The first number in the message. A request starts with its token, so its sender can tell
+    /// which request this was.
     pub token: u64,
 }
 
 impl NotKnown {
-    /// Names an encoded message.
+    /// Identifies a serialized message.
     pub(crate) fn of(msg: &[u8]) -> Self {
         let mut reader = Reader::new(msg);
         let mut next = || reader.number().unwrap_or_default();
@@ -174,7 +180,7 @@ mod tests {
             (named, 301),
         ] {
             assert_eq!(old(read(&written(&new))), number);
-            // And in a list, where other values follow.
+            // Also in a list, where other values follow.
             let list: Vec<OldKind> = read(&written(&vec![new.clone(), new])).expect("a list");
             assert_eq!(list.len(), 2);
         }
@@ -201,7 +207,7 @@ mod tests {
         let through: Vec<Old> = read(&of_new).expect("it is known");
         assert!(!through[0].later.is_empty());
         assert_eq!(written(&through), of_new);
-        // A form that has no such fields keeps them as bytes.
+        // Another format, which has no such fields, keeps them as bytes.
         let other = postcard::to_stdvec(&through).expect("it is written");
         assert_eq!(postcard::from_bytes(&other), Ok(through));
     }

@@ -1,21 +1,24 @@
-//! Turns the memory that each member uses into what the cluster may still store.
+//! Memory admission control: turns the memory use of each member into limits on what the cluster
+//! may still store.
 //!
 //! ```text
-//!   share of the budget   70 %           80 %                      87 %                       95 %
-//!   ───────────────────────┼──────────────┼─────────────────────────┼──────────────────────────┼──▶
-//!                      passivation   states do not grow   no new copies after a failover   nothing grows
+//!   % of budget  70 %            80 %                   87 %                     95 %
+//!   ──────────────┼───────────────┼──────────────────────┼────────────────────────┼──▶
+//!            passivation  states do not grow  no new copies after a failover  nothing grows
 //! ```
 //!
-//! A member counts as having reached a mark a little earlier, since credits never use up all room.
+//! A member counts as having reached a watermark slightly early, since credits never use up all
+//! room.
 //!
 //! Rule: **Admission control** (memory).
 //!
-//! The owner refuses a write before it commits it, so a refused write is on no keeper. For that it needs to know the room of the keepers.
-//! Each member reports its [`Usage`] in its pings, and each report is a credit for growth, as in credit-based flow control. The credits
-//! of all members add up to half of the room, since reports are late. A member that sends no report runs an older release, and sets no
-//! limit.
+//! The owner refuses a write before committing it, so a refused write reaches no keeper. For that
+//! the owner must know how much room the keepers have. Each member reports its [`Usage`] in its
+//! pings, and each report grants a credit for growth, as in credit-based flow control. The credits
+//! of all members add up to half of the room, since reports arrive late. A member that sends no
+//! report runs an older release, and sets no limit.
 //!
-//! [`Ledger`] owns the credits. `engine/room.rs` has what a shard does about a full member.
+//! [`Ledger`] owns the credits. `engine/room.rs` describes what a shard does about a full member.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,28 +28,31 @@ use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
 use super::view::View;
 
-/// Above this percentage of its budget, a node passivates actors.
+/// Watermark: above this percentage of its budget, a node passivates actors.
 pub const PASSIVATE: u64 = 70;
 
-/// Above this percentage without the active actors, no state may grow.
+/// Watermark: above this percentage, not counting the active actors, no state may grow.
 pub const GROW: u64 = 80;
 
-/// Above this percentage without the active actors, a node takes no copy of a key that is new to it.
+/// Watermark: above this percentage, not counting the active actors, a node accepts no copy of a
+/// key that is new to it.
 const COPY: u64 = 87;
 
-/// Above this percentage, nothing may grow. The rest is for what the allocator and the kernel take between two samples.
+/// The hard limit: above this percentage, nothing may grow. The remainder covers what the allocator
+/// and the kernel take between two samples.
 const HARD: u64 = 95;
 
 /// Active actors may always take this percentage, so that a full node still serves.
 const ACTIVE_MIN: u64 = 3;
 
-/// With less room than this percentage, a member counts as full.
+/// With less headroom than this percentage, a member counts as full.
 const TIGHT: u64 = 1;
 
-/// A node that has refused copies takes them again when this percentage is free. So it does not change its mind with each buffer.
+/// Hysteresis: a node that has refused copies accepts them again when this percentage is free. So
+/// it does not flap with each buffer.
 const RESUME: u64 = 3;
 
-/// So many keys of a member show who would take over from it.
+/// How many keys of a member are sampled to estimate who would take over from it.
 const SAMPLES: u64 = 128;
 
 /// The memory of one member at one moment, in bytes.
@@ -54,24 +60,25 @@ const SAMPLES: u64 = 128;
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Usage {
-    /// The number of the sample. Each sample gives one credit.
+    /// The sequence number of the sample. Each sample grants one credit.
     pub sample: u64,
     /// The memory limit of the process.
     pub budget: u64,
-    /// The resident memory of the process, the free memory of its allocator included.
+    /// The resident memory (RSS) of the process, including the free memory of its allocator.
     pub resident: u64,
-    /// The same without the memory that the allocator will reuse: see [`Gauge`].
+    /// The resident memory without what the allocator will reuse: see [`Gauge`].
     pub used: u64,
     /// The memory that passivation would free.
     pub active: u64,
     /// The memory of the records, owned or copied.
     pub stored: u64,
-    /// The memory reserved for a change of the view, and for the dedup windows of later reads.
+    /// The memory reserved for a view change, and for the dedup windows of later reads.
     pub reserve: u64,
-    /// The part of the reserve that only growth must leave free. Only the member itself needs it.
+    /// The portion of the reserve that only growth must leave free. Only the member itself needs
+    /// it.
     #[serde(skip)]
     pub for_windows: u64,
-    /// Whether the member takes no copy of a key that is new to it.
+    /// Whether the member refuses copies of keys that are new to it.
     pub refuses_copies: bool,
     /// Whether the member wants the cluster to keep room for a failover.
     pub reserves_for_failover: bool,
@@ -84,7 +91,7 @@ impl Usage {
         fixed.saturating_add(self.reserve)
     }
 
-    /// That percentage of the budget.
+    /// That percentage of the budget, in bytes.
     pub fn mark(&self, percent: u64) -> u64 {
         self.budget / 100 * percent
     }
@@ -95,7 +102,8 @@ impl Usage {
         room.max(self.mark(ACTIVE_MIN))
     }
 
-    /// Whether the member passivates actors to save memory, or is about to.
+    /// Whether the member is under memory pressure: it passivates actors to save memory, or is
+    /// about to.
     pub fn is_short(&self) -> bool {
         self.fixed().saturating_add(self.active) >= self.mark(PASSIVATE - ACTIVE_MIN)
     }
@@ -105,7 +113,8 @@ impl Usage {
         self.room(GROW) < self.mark(TIGHT)
     }
 
-    /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its free memory, so that counts here.
+    /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its
+    /// free memory, so that memory counts as used here.
     pub fn hard_room(&self) -> u64 {
         self.mark(HARD).saturating_sub(self.resident)
     }
@@ -125,9 +134,10 @@ impl Usage {
 
 /// Estimates how much of the resident memory of a process is in use.
 ///
-/// An allocator may keep freed memory instead of returning it. The resident size then stays high after deletes, and a node that went by
-/// it alone would refuse writes for ever. So the bytes that the node has freed count as reusable, until the resident size falls or the
-/// node takes them again. All other memory, such as the program's own, counts in full.
+/// An allocator may keep freed memory instead of returning it. The resident size then stays high
+/// after deletes, and a node that relied on it alone would refuse writes for ever. So the bytes
+/// that the node has freed count as reusable, until the resident size falls or the node allocates
+/// them again. All other memory, such as the application's own, counts in full.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Gauge {
     resident: u64,
@@ -136,7 +146,8 @@ pub struct Gauge {
 }
 
 impl Gauge {
-    /// Takes the resident size, and what the node itself counts. Returns the bytes in use.
+    /// Takes the resident size and the bytes that the node accounts for itself. Returns the bytes
+    /// in use.
     pub fn sample(&mut self, resident: u64, counted: u64) -> u64 {
         let freed = self.counted.saturating_sub(counted);
         let unexplained =
@@ -154,24 +165,25 @@ impl Gauge {
 /// Why a write is not admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoRoom {
-    /// A member that would store it is full.
+    /// A member that would store the write is full.
     Full,
     /// There is room, but the credit is spent until the next report.
     NoCredit,
 }
 
-/// The memory use of all members, as one node knows it.
+/// The memory use and the credits of all members, as seen by one node.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     placement: Placement,
     backups: usize,
     own: Account,
     peers: Vec<(NodeId, Account)>,
-    /// While a cluster that reserves takes over from a member: this node's share of the room that the takeover leaves. The reports do not
-    /// show the copies that are yet to come.
+    /// During a failover in a cluster that reserves room for one: this node's share of the room
+    /// that the failover leaves. The reports do not yet include the copies that are still to come.
     spare: Option<u64>,
-    /// Empty unless some members share a machine or a zone. For each member that may be lost: how many of [`SAMPLES`] of its records each
-    /// member would take over. This node comes after the peers.
+    /// Empty unless some members share a machine or a zone. For each member that may be lost: how
+    /// many of [`SAMPLES`] of its records each member would take over. This node is indexed after
+    /// the peers.
     heirs: Vec<Vec<u64>>,
 }
 
@@ -179,7 +191,7 @@ pub struct Ledger {
 struct Account {
     /// None until the first report.
     usage: Option<Usage>,
-    /// By how many bytes the writes of this node may still grow the member.
+    /// By how many bytes the writes of this node may still grow the member's memory.
     credit: u64,
     /// Whether the member is full, or the cluster must not grow.
     is_full: bool,
@@ -206,12 +218,12 @@ impl Ledger {
         };
     }
 
-    /// Notes that all copies are in place.
+    /// Records that all copies are in place.
     pub fn on_synced(&mut self) {
         self.spare = None;
     }
 
-    /// Takes a sample of this node, and decides its [`Usage::refuses_copies`].
+    /// Records a sample of this node, and decides its [`Usage::refuses_copies`].
     pub fn sample(&mut self, mut usage: Usage) {
         let before = self.own();
         let needed = if before.refuses_copies { RESUME } else { TIGHT };
@@ -221,7 +233,7 @@ impl Ledger {
         self.own = self.renewed(usage);
     }
 
-    /// Takes the report of a peer.
+    /// Records the report of a peer.
     pub fn hear(&mut self, from: &NodeId, usage: Usage) {
         let is_new = |account: &Account| account.usage.is_none_or(|it| it.sample < usage.sample);
         let mut peers = self.peers.iter();
@@ -234,11 +246,11 @@ impl Ledger {
         }
     }
 
-    /// Takes the credit for a state that grows by `bytes`, here and on each member that will store it. The last write may overdraw a
-    /// credit, so a large state passes, too.
+    /// Spends credit for a state that grows by `bytes`, on this node and on each member that will
+    /// store it. The last write may overdraw a credit, so that a large state is admitted too.
     ///
     /// # Errors
-    /// The write must be refused, and no credit was taken.
+    /// The write must be refused. No credit was spent.
     pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoRoom> {
         let holders = self.placement.first(key.hash(), self.backups + 1);
         let peers = self
@@ -272,7 +284,8 @@ impl Ledger {
         peers.filter_map(|(id, account)| Some((id, account.usage?)))
     }
 
-    /// The memory that this node would need without active actors, after the loss of the member that would leave it most.
+    /// The memory that this node would need, without active actors, after the loss of the member
+    /// from which it would take over most.
     pub fn after_failover(&self) -> u64 {
         self.needs_after_failover(self.peers.len(), &self.own())
     }
@@ -287,7 +300,7 @@ impl Ledger {
         self.usages().any(|it| it.reserves_for_failover)
     }
 
-    /// Whether a member is near the mark at which not even a dedup window may grow.
+    /// Whether a member is near the hard limit, at which not even a dedup window may grow.
     pub fn is_exhausted(&self) -> bool {
         self.usages().any(|it| it.hard_room() < it.mark(TIGHT))
     }
@@ -304,7 +317,7 @@ impl Ledger {
             let those = all().filter(|(_, it)| it.usage.is_some_and(|usage| is_it(it, &usage)));
             those.map(|(id, _)| id.clone()).collect()
         };
-        // Half, since a copy is in a buffer as well.
+        // Half, since a copy also occupies a buffer.
         let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / PARTS;
         Room {
             short: those(|_, usage| usage.is_short()),
@@ -331,8 +344,9 @@ impl Ledger {
         }
     }
 
-    /// The memory that the member at that position needs after the worst loss of another one. The survivors share the lost records evenly,
-    /// unless they have all records already, or zones decide. An allocator rounds each size up, by an eighth at most.
+    /// The memory that the member at position `at` needs after the worst-case loss of another
+    /// member. The survivors share the lost records evenly, unless they already have all records,
+    /// or zones decide. An allocator rounds each size up by at most an eighth.
     fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
         let survivors = self.peers.len();
         let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {
@@ -360,7 +374,7 @@ impl Ledger {
         self.peers.len() > self.backups && self.failover_room(at, member) < member.mark(TIGHT)
     }
 
-    /// Places some keys of each member without it, and counts who gets them.
+    /// For each member, places a sample of its keys without it, and counts who takes them over.
     fn sample_heirs(&self, me: &NodeId, view: &View) -> Vec<Vec<u64>> {
         let ids: Vec<&NodeId> = self.peers.iter().map(|(id, _)| id).chain([me]).collect();
         let (copies, tries) = (self.backups + 1, 8 * SAMPLES * ids.len() as u64);

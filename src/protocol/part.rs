@@ -1,23 +1,26 @@
-//! One part of the key space at one node. The program, the models and the simulations all drive this one type, and add only what is
-//! not pure: links, servers and clocks.
+//! One shard of the key space on one node, as a pure state machine. Production, the models and the
+//! simulations all drive this one type, and add only what is not pure: links, actors and clocks.
 //!
 //! ```text
-//!                          ┌────────────────── Part ──────────────────┐
+//!                          ┌───────────────── Shard ──────────────────┐
 //!   handle(input) ───────▶ │ hints ─▶          ─▶ casts, watchers, …  │ ──▶ next_effect
 //!                          │           Engine                         │ ──▶ next_deadline
-//!   take_in(frame) ──────▶ │ early ─▶          ─▶ exchange            │ ──▶ next_frame
+//!   receive_frame(frame) ▶ │ early ─▶          ─▶ exchange            │ ──▶ next_frame
 //!                          └──────────────────────────────────────────┘
 //! ```
 //!
-//! The [`Engine`] decides who owns and keeps each server. The files of `part/` have the rules around it, each with a state of its own.
-//! This file has the order in which they get an input, and is the only one that interprets the effects of the engine.
+//! The [`Engine`] decides who owns and keeps each actor. The files of `part/` implement the rules
+//! around it, each with its own state. This file fixes the order in which they see an input, and is
+//! the only one that interprets the effects of the engine.
 //!
-//! A server runs outside of its part, on any thread. It counts its versions and recognises retries by its [`Backup`].
+//! An actor runs outside its shard, on any thread. It counts its versions and deduplicates retries
+//! with its [`Backup`].
 //!
 //! Rule: **Install** (views).
 //!
-//! A new view voids all that waits for peers. Then the engine takes the view, and sends again what still matters. Frames that came before
-//! their view are read last. A part skips a view that waits for folders.
+//! A new view voids everything that is queued for peers. Then the engine installs the view, and
+//! retransmits what is still needed. Frames that arrived before their view are read last. A shard
+//! skips a view that waits for stores.
 
 mod backup;
 mod casts;
@@ -64,7 +67,7 @@ pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
 pub use watchers::ASKED_AGAIN_MS;
 
-/// One part of the key space at one node.
+/// One shard of the key space on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Part {
     me: NodeId,
@@ -76,16 +79,16 @@ pub struct Part {
     watchers: Watchers,
     ringer: Ringer,
     stateless: Stateless,
-    /// The epoch in which it is this part's turn to send its suspects.
+    /// The epoch in which it is this shard's turn to send its possible poison messages.
     turn: Option<Epoch>,
     /// The peers that were sent our view, or asked for theirs, since the last tick.
     told: Vec<NodeId>,
-    /// The records of the disk, for the next view.
+    /// The records recovered from disk, for the next view.
     stock: Option<Box<Stock>>,
 }
 
 impl Part {
-    /// A part that has no servers. The barrier of `view` counts as complete.
+    /// Creates a shard without actors. The barrier of `view` counts as complete.
     pub fn new(me: NodeId, view: View, settings: Settings) -> Self {
         Self {
             engine: settings.engine(me.clone(), view),
@@ -103,8 +106,9 @@ impl Part {
         }
     }
 
-    /// Takes one input.
-    // Inlined, a caller that names its input goes straight to that arm, and copies no `Input`.
+    /// Handles one input.
+    // When this is inlined, a caller with a literal input jumps straight to that arm, and copies no
+    // `Input`.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub fn handle(&mut self, lease: Leased, input: Input) {
         let leased = lease.is_in(self.engine.view());
@@ -181,7 +185,8 @@ impl Part {
             }
             Input::NotSent(peer) => self.out.exchange.disconnected(&peer),
 
-            // A request that ran in such a view would get a generation that outranks the disks.
+            // Skip views that await recovery: a request that ran in one would get a generation that
+            // supersedes the records on disk.
             Input::Install { view, .. } if view.waits() => {}
             Input::Install { view, left } => self.install(lease, view, left),
             Input::Restore(stock) => self.stock = Some(stock),
@@ -205,10 +210,12 @@ impl Part {
         self.follow_up();
     }
 
-    /// Takes a frame of a peer. It is no [`Input`], since its copies borrow from the bytes that arrived.
+    /// Handles a frame from a peer. A frame is not an [`Input`], since its copies borrow from the
+    /// received bytes.
     ///
     /// # Errors
-    /// Returns the error of the first message that cannot be read. The messages before it may count.
+    /// Returns the error of the first message that cannot be deserialized. The messages before it
+    /// may have taken effect.
     pub fn take_in<'a, E>(
         &mut self,
         lease: Leased,
@@ -218,7 +225,8 @@ impl Part {
             return self.early.keep(frame);
         }
         let leased = lease.is_in(self.engine.view());
-        // Only what waited for these keys is looked at: much may wait for another keeper, which hangs.
+        // Check only the casts and watchers of the acknowledged keys: many others may be waiting
+        // for another keeper that hangs.
         let is_awaited = !self.casts.is_empty() || self.watchers.have_changes();
         let on_ack = |key: &Key, engine: &Engine, out: &mut Out| {
             if !is_awaited {
@@ -234,15 +242,15 @@ impl Part {
         read
     }
 
-    /// The next thing that the driver must do. The driver takes all effects before it gives the next input: an effect may end the
-    /// server that this input comes from.
+    /// The next action for the driver. The driver must take all effects before it gives the next
+    /// input, since an effect may stop the actor that this input comes from.
     #[inline]
     pub fn next_effect(&mut self) -> Option<Effect> {
         self.out.next_effect()
     }
 
-    /// Fills `frame`, which must be empty, for the next peer that may get one. Returns that peer and the head of the frame. The later
-    /// the driver asks, the more a frame has.
+    /// Fills `frame`, which must be empty, for the next peer that may get one. Returns that peer
+    /// and the frame's header. The later the driver asks, the larger the batch.
     pub fn next_frame(
         &mut self,
         links: &mut impl Links,
@@ -251,7 +259,7 @@ impl Part {
         self.out.exchange.next_frame(&self.engine, links, frame)
     }
 
-    /// When the part wants its next input, even if nothing happens.
+    /// When the shard needs its next input, even if nothing happens.
     pub fn next_deadline(&self) -> Deadline {
         match self.engine.is_healing() && self.out.exchange.has_room_to_heal() {
             true => Deadline::Now,
@@ -259,7 +267,8 @@ impl Part {
         }
     }
 
-    /// Begins a cut for the disk, unless the cut is for another life of the node. [`Engine::is_cutting`] tells.
+    /// Begins a checkpoint, unless it is meant for another incarnation of the node.
+    /// [`Engine::is_cutting`] reports whether it began.
     pub fn begin_cut(&mut self, cut: &Cut, walk: Option<Walk>) {
         if cut.life == self.me.incarnation {
             let numbers = (cut.number, cut.released);
@@ -267,24 +276,26 @@ impl Part {
         }
     }
 
-    /// Copies a few records of the cut that is under way. Returns how it has ended, if nothing is left of it.
+    /// Copies a few records of the checkpoint in progress. Returns its outcome once no records are
+    /// left.
     pub fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
         self.engine.copy_next(to)
     }
 
-    /// Whether no client and no cast waits here. A leaving node waits for that.
+    /// Whether no client request and no cast is pending. A leaving node waits for this.
     pub fn is_quiet(&self) -> bool {
         self.casts.is_empty() && self.engine.is_quiet()
     }
 
-    /// Whether watchers or casts keep an actor active. After a passivation it may change on another node, which knows neither. Only
-    /// a move goes ahead with watchers, and tells them to ask again.
+    /// Whether watchers or casts keep an actor active. After passivation it may change on another
+    /// node, which knows of neither. Only a move proceeds despite watchers, and notifies them to
+    /// ask again.
     pub fn keeps_awake(&self, key: &Key) -> bool {
         let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);
         is_watched && !self.settings.planted.has(Defect::WatchedRests) || self.casts.has(key)
     }
 
-    /// The engine, to read what this node owns and keeps.
+    /// The engine, for reading what this node owns and keeps.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
@@ -303,7 +314,7 @@ impl Part {
         }
     }
 
-    /// Takes the outcome of a request: see [`Input::Ran`].
+    /// Handles the outcome of a request: see [`Input::Ran`].
     fn ran(
         &mut self,
         leased: bool,
@@ -335,7 +346,8 @@ impl Part {
             .hold(key, unbacked, &self.engine, leased, &mut self.out.effects);
     }
 
-    /// Lets go what waited for the keepers or for the lease.
+    /// Releases the casts, handlers and change notifications that waited for the keepers or for the
+    /// lease.
     fn release(&mut self, leased: bool) {
         self.casts
             .release(&self.engine, leased, &mut self.out.effects);
@@ -349,7 +361,7 @@ impl Part {
             return;
         }
         let is_moving = self.engine.is_moving(&key);
-        // The engine refuses the words if it has not seen all outcomes of the server.
+        // The engine rejects the final snapshot unless it has seen all outcomes of the actor.
         if words.is_none_or(|words| self.engine.remember((&key, gen_), words.ver, words.data)) {
             self.step(
                 leased,
@@ -386,7 +398,7 @@ impl Part {
         }
     }
 
-    /// Begins anew, and tells all who wait for the life that is over.
+    /// Resets the shard for a new incarnation, and fails all pending requests of the old one.
     fn dissolve(&mut self, me: NodeId, view: View) {
         let mut over = std::mem::replace(self, Self::new(me, view, self.settings));
         self.out.effects = std::iter::from_fn(|| over.next_effect()).collect();
@@ -427,7 +439,7 @@ impl Part {
         self.interpret_all();
     }
 
-    /// Ends every input.
+    /// Runs at the end of every input.
     #[inline]
     fn follow_up(&mut self) {
         self.interpret_all();
@@ -443,7 +455,7 @@ impl Part {
         }
     }
 
-    /// Carries out an effect of the engine, or passes it on to the driver.
+    /// Executes an effect of the engine, or passes it on to the driver.
     #[inline(never)]
     fn interpret(&mut self, effect: engine::Effect) {
         use engine::Effect as Of;
@@ -491,24 +503,24 @@ impl Part {
     }
 }
 
-/// What models and simulations need beyond the driver's functions.
+/// Functions that only models and simulations need.
 impl Part {
     /// The peers for which a frame is ready.
     pub fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
         self.out.exchange.ready_peers()
     }
 
-    /// The answers to peers that have not left yet, for each peer the oldest first.
+    /// The answers to peers that are not sent yet, oldest first for each peer.
     pub fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
         self.out.exchange.queued_answers()
     }
 
-    /// The node to which a call of this key would go without a question to its home.
+    /// The node to which a call of this key would be forwarded without asking its home.
     pub fn hint(&self, key: &Key) -> Option<&NodeId> {
         self.out.hints.of(key)
     }
 
-    /// Replaces all hints by this one, or by none: for a model that chooses the hint of each call.
+    /// Replaces all hints by this one, or by none. For a model that chooses the hint of each call.
     pub fn set_hint(&mut self, key: &Key, owner: Option<&NodeId>) {
         self.out.hints = hints::Hints::default();
         if let Some(owner) = owner {
@@ -516,23 +528,27 @@ impl Part {
         }
     }
 
-    /// Takes out the next message that waits for a frame, and leaves the copies: for a model in which only copies wait.
+    /// Takes the next message that waits for a frame, and leaves the copies queued. For a model in
+    /// which only copies are queued.
     pub fn next_message(&mut self) -> Option<(NodeId, Msg)> {
         self.out.exchange.next_message()
     }
 
-    /// Gives up the frame in flight to a peer, while no time passes for the other rules. Returns whether there was such a frame.
+    /// Times out the frame in flight to a peer, while no time passes for the other rules. Returns
+    /// whether there was such a frame.
     pub fn give_up_frame(&mut self, peer: &NodeId) -> bool {
         self.out.exchange.outbox(peer).give_up()
     }
 
-    /// Forgets the frames that have left: for a model that delivers each of their messages by itself, and acknowledges no frame.
+    /// Forgets the frames that were sent. For a model that delivers their messages one by one, and
+    /// acknowledges no frame.
     pub fn forget_frames(&mut self) {
         self.out.exchange.tidy(outbox::Outbox::forget_frames);
     }
 
-    /// Wipes what no later step depends on, in a model that has only this key and one part, and that chooses hints, rests and installs
-    /// itself. Two parts that are equal afterwards behave alike there.
+    /// Clears the state that no later step depends on, in a model that has only this key and one
+    /// shard, and that chooses hints, passivations and installs itself. Two shards that are equal
+    /// afterwards behave alike in that model.
     pub fn forget_history(&mut self, key: &Key) {
         self.engine.forget_history(key);
         self.out.exchange.tidy(|outbox| _ = outbox.was_expected());

@@ -1,21 +1,22 @@
-//! Where the copies of a key live: rendezvous (highest random weight) hashing over the names of the active
-//! members (Thaler and Ravishankar, 1998). A join or a loss moves only the keys whose ranks it touches,
-//! about 1/n of them.
+//! Replica placement: rendezvous (highest random weight) hashing over the names of the active
+//! members (Thaler and Ravishankar, 1998) decides where the copies of a key live. A join or a loss
+//! moves only the keys whose ranks it touches, about 1/n of them.
 //!
 //! Rule: **Ranking** (placement).
 //!
 //! # Copies do not share a machine
 //!
-//! Of some members, several may run on one machine, or in one zone. Then each next member in the ranking of a key is the one that is
-//! [farthest](Distance) from those before it, and hashing only decides between those that are equally far. So a record without an owner
-//! lives on `backups + 1` machines, if there are so many.
+//! Several members may run on one machine, or in one zone. Then placement applies anti-affinity:
+//! each next member in the ranking of a key is the one [farthest](Distance) from those before it,
+//! and hashing only breaks ties. So a record without an owner lives on `backups + 1` machines, if
+//! there are that many.
 //!
-//! An owner can be anywhere, also beside one of its keepers. The home must be among the keepers, since it has the directory entry. So such
-//! an owner gets one more keeper, the last of those `backups + 1` members, if that one is farther from the other keepers than the
-//! owner is.
+//! An owner can be anywhere, even next to one of its keepers. The home must be among the keepers,
+//! since it has the directory entry. So such an owner gets one more keeper, the last of those
+//! `backups + 1` members, if that member is farther from the other keepers than the owner is.
 //!
-//! Members of release 0.2.0 do not say where they run. While there is one, machines and zones do not count for anybody: all members
-//! must have the same ranking.
+//! Members of release 0.2.0 do not report their site. While there is such a member, all members
+//! ignore machines and zones, since all must compute the same ranking.
 
 use smallvec::SmallVec;
 
@@ -33,16 +34,16 @@ const FIRST_INLINE: usize = 4;
 pub struct Placement {
     /// The active members in the order of the view.
     active: Vec<Place>,
-    /// Whether all members say where they run.
+    /// Whether all members report their site.
     has_sites: bool,
-    /// Whether some of them are closer to each other than others.
+    /// Whether some members are closer to each other than others.
     is_uneven: bool,
 }
 
 /// An active member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Place {
-    /// The hash of its name.
+    /// The hash of the member's name.
     seed: u64,
     id: NodeId,
     hosts: Hosts,
@@ -86,14 +87,15 @@ impl Placement {
         }
     }
 
-    /// Breaks a rule on purpose; only builds with debug assertions have something to plant.
+    /// Plants a defect on purpose. This has an effect only in builds with debug assertions.
     #[must_use]
     pub(super) fn plant(mut self, planted: Planted) -> Self {
         self.is_uneven &= !planted.has(Defect::MachinesIgnored);
         self
     }
 
-    /// Whether both placements rank by the same rule, so that only members that come or go make a difference.
+    /// Whether both placements rank by the same rule, so that they differ only by members that
+    /// joined or left.
     pub fn has_rule_of(&self, other: &Self) -> bool {
         self.has_sites == other.has_sites
     }
@@ -108,12 +110,12 @@ impl Placement {
         self.active.len()
     }
 
-    /// Whether nobody can hold a copy.
+    /// Whether no member can hold a copy.
     pub fn is_empty(&self) -> bool {
         self.active.is_empty()
     }
 
-    /// Whether `id` is an active member, which can own servers and hold copies.
+    /// Whether `id` is an active member, which can own actors and hold copies.
     pub fn is_active(&self, id: &NodeId) -> bool {
         self.position(id).is_some()
     }
@@ -123,8 +125,9 @@ impl Placement {
         self.first(key.hash(), self.len()).into_iter()
     }
 
-    /// The `count` members that rank first for the key with this hash. Where members are equally far from each other, this finds them in
-    /// one pass and without an allocation: most callers want few, and a new view asks for every key.
+    /// The `count` members that rank first for the key with this hash. If all members are equally
+    /// far apart, this takes one pass and no allocation: most callers want few members, and a new
+    /// view asks for every key.
     pub fn first(&self, hash: u64, count: usize) -> First<'_> {
         if self.is_uneven {
             return self.farthest(hash, count);
@@ -132,7 +135,7 @@ impl Placement {
         let mut first = SmallVec::<[Score; FIRST_INLINE]>::new();
         for mut score in self.scores(hash) {
             for better in &mut first {
-                // No branch: the processor would predict it wrong half of the time.
+                // Branchless: the CPU would mispredict a branch half of the time.
                 (*better, score) = (score.max(*better), score.min(*better));
             }
             if first.len() < count {
@@ -143,7 +146,7 @@ impl Placement {
         ids.collect()
     }
 
-    /// As [`first`](Self::first), where members are not equally far from each other.
+    /// Like [`first`](Self::first), for members that are not equally far apart.
     fn farthest(&self, hash: u64, count: usize) -> First<'_> {
         let left = self.scores(hash).map(|score| (Distance::Apart, score));
         let mut left: SmallVec<[(Distance, Score); 2 * FIRST_INLINE]> = left.collect();
@@ -201,13 +204,13 @@ impl Placement {
         &self.active[(score & POSITION) as usize]
     }
 
-    /// Whether `id` is an active member that hosts this server type.
+    /// Whether `id` is an active member that hosts this actor type.
     pub fn hosts(&self, id: &NodeId, kind: Kind) -> bool {
         let mut active = self.active.iter();
         active.any(|place| place.id == *id && place.hosts.has(kind))
     }
 
-    /// The first member in the ranking of `key` that hosts its server type.
+    /// The first member in the ranking of `key` that hosts its actor type.
     pub fn first_host(&self, key: &Key) -> Option<&NodeId> {
         self.ranked(key).find(|id| self.hosts(id, key.kind()))
     }
@@ -217,8 +220,9 @@ impl Placement {
         Some(&self.place_of(self.scores(key.hash()).max()?).id)
     }
 
-    /// The members that keep a copy beside `owner`: the first `backups` members other than the owner, and perhaps one more. The home
-    /// is either the owner or its first keeper, so that its record doubles as the directory entry.
+    /// The members other than `owner` that keep a copy: the first `backups` of them, and perhaps
+    /// one more. The home is either the owner or its first keeper, so that its record doubles as
+    /// the directory entry.
     pub fn keepers(
         &self,
         key: &Key,
@@ -243,7 +247,8 @@ impl Placement {
         first
     }
 
-    /// Whether the last of those members has to be a keeper as well, since the owner is too close to another one.
+    /// Whether the last member of `first` must be a keeper too, since the owner is too close to
+    /// another keeper.
     fn needs_last(&self, first: &[&NodeId], owner: &NodeId) -> bool {
         let [others @ .., last] = first else {
             return false;
@@ -301,7 +306,7 @@ fn is_uneven(active: &[Place]) -> bool {
 /// that no two scores are equal and no names need be compared.
 type Score = u64;
 
-/// The bits of a [`Score`] that have the position: there are always fewer members than that.
+/// The bits of a [`Score`] that hold the position. There are always fewer members than that.
 const POSITION: Score = 0xffff;
 
 fn score(seed: u64, hash: u64, position: usize) -> Score {
@@ -346,7 +351,7 @@ mod tests {
         })
     }
 
-    /// One node at each of those sites. Each number is a machine, and each zone has three of them.
+    /// One node on each of these machines. Each zone has three machines.
     fn on_machines(machines: &[u64]) -> Placement {
         let site = |machine: u64| Site {
             machine,
@@ -460,7 +465,7 @@ mod tests {
                 for name in [|site: &Site| site.machine, |site: &Site| site.zone] {
                     prop_assert!(count(&sites, name) >= count(&all_sites, name).min(backups + 1));
                 }
-                // Whatever is lost with all copies, no fewer machines would do.
+                // The loss of all nodes with a copy never counts as one that the backups cover.
                 prop_assert!(!super::super::site::stands(backups, &sites, &all_sites));
             }
         }

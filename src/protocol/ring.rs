@@ -1,40 +1,48 @@
-//! The memory that makes a retry safe: the last requests of a server, each with its reply. It is part of the state that
-//! is backed up, so that it moves with the server from node to node.
+//! The dedup window, which makes retries idempotent: the latest requests of an actor, each with its
+//! reply. It is backed up with the state, so it moves with the actor from node to node.
 //!
-//! Rule: **Replies** (retries).
+//! Rule: **Dedup window** (retries).
 //!
 //! ```text
-//!   Issuer, where a client asked:  open ids  ──request: id, span──▶  Ring, at the server
-//!                                     ▲                               replies to requests that may be retried
-//!                                     └────────────reply──────────────┘  │ no room for the reply
-//!                                                                       ▼
-//!                                        of a client: its id, for minutes    of a node: its latest id
+//!   Issuer, at the client's node           dedup window, at the actor
+//!      open ids ──── request: id, span ──▶ replies to requests that may be retried
+//!         ▲                                    │     │ no room for the reply
+//!         └─────────────── reply ──────────────┘     ▼
+//!                                          of a client: its id, for minutes
+//!                                          of a node:   its latest id
 //! ```
-//! A node that forwards a request gives it an id, and says how far back its own ids may still be retried. Older requests
-//! are answered or given up: the server forgets their replies, and does not carry out copies that come late. So a ring has
-//! as many replies as requests are under way, not 32. This follows RIFL's acknowledgements (Lee, Park, Kejriwal,
-//! Matsushita and Ousterhout, 2015), without a session to keep.
+//! A node that forwards a request gives it an id, and states how far back its own ids may still be
+//! retried. Older requests were answered or abandoned: the actor evicts their replies, and does not
+//! execute late duplicates. So a window has as many replies as there are requests in flight,
+//! not 32. This follows RIFL's acknowledgements (Lee, Park, Kejriwal, Matsushita and Ousterhout,
+//! 2015), without a session to maintain.
 //!
-//! *Failures are replies.* A copy of a request can come late in many ways: its node sent it twice, or again under a new
-//! view, to another node; or the server has moved meanwhile. Only a memory that moves with the server recognises all these
-//! copies. So the ring remembers failed requests as well: a copy of one gets the same failure, and is not carried out.
+//! *Failures are replies.* A duplicate can arrive late in many ways: its node sent the request
+//! twice, or retransmitted it to another node under a new view, or the actor has moved meanwhile.
+//! Only state that moves with the actor recognises all these duplicates. So the window also
+//! remembers failed requests: a duplicate gets the same failure, and is not executed.
 //!
-//! *Forgotten replies do no harm.* When there are too many replies, the ring forgets the oldest, and of the long ones all but the
-//! latest. It keeps the latest forgotten id of each node. The ids of a node grow, and its requests reach a server in this order.
-//! So a request with a later id was never carried out, however many requests of other nodes were. A request with an earlier id
-//! may have been carried out: it is not carried out again, and its outcome is unknown.
+//! *Eviction is safe.* When there are too many replies, the window evicts the oldest, and of the
+//! long ones all but the latest. It keeps the latest evicted id of each node as a high-water mark.
+//! The ids of a node increase, and its requests reach an actor in that order. So a request with a
+//! later id was never executed, however many requests of other nodes were. A request with an
+//! earlier id may have been executed: it is not executed again, and its outcome is unknown.
 //!
-//! *The ids of clients outlive their replies.* A first try can lie in the input of a node that hangs, while the client is answered
-//! elsewhere and never asks again. When the node wakes up, the try is new to it: it gets a new id from the node, and nothing but
-//! the client's id tells that it was carried out. The ids of clients have no order, so the ring must have each of them. How many
-//! others came meanwhile says nothing of how late a try can come: a busy server gets 32 within a millisecond. So an id counts for
-//! a time, and `ring/old_ids.rs` bounds the memory that this takes. Why this is enough:
+//! *Client ids outlive their replies.* A first attempt can sit in the input of a hung node, while
+//! the client is answered elsewhere and never asks again. When the node resumes, the attempt is new
+//! to it and gets a new id from the node, so only the client's id shows that it was executed.
+//! Client ids have no order, so the window must keep each one. The number of requests in between
+//! says nothing about how late an attempt can arrive: a busy actor gets 32 within a millisecond. So
+//! an id has a time to live (TTL), and `ring/old_ids.rs` bounds the memory that this takes. Why
+//! this is enough:
 //!
-//! - Each request with a client's id that is carried out puts the id among the entries. An id leaves the entries only for the old
-//!   ids, and these only when its time is over, or when more than [`REMEMBERED_IDS`] came after it.
-//! - Entries and old ids are one value, which is backed up with the state that the requests made. So no loss of a node separates
-//!   the change that a request made from its id.
-//! - Requests without a client's id have entries of their own number. However many they are, they push out no id of a client.
+//! - Each executed request with a client id adds the id to the entries. An id leaves the entries
+//!   only for the old ids, and leaves those only when it expires, or when more than
+//!   [`REMEMBERED_IDS`] came after it.
+//! - Entries and old ids are one value, which is backed up with the state that the requests
+//!   produced. So no node loss separates a request's change from its id.
+//! - Requests without a client id have their own quota of entries. However many there are, they
+//!   push out no client id.
 
 mod issuer;
 mod old_ids;
@@ -53,51 +61,57 @@ pub use issuer::{Issuer, LIFE_MAX};
 use old_ids::OldIds;
 pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
 
-/// How many replies a server remembers for clients that gave an id, and as many for nodes that forwarded a request.
+/// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and
+/// as many for nodes that forwarded a request.
 pub const RING_LEN: usize = 32;
 
-/// For how many nodes the latest forgotten id is kept. When the list is full, a repeated request of a node that is not in
-/// it counts as one that may have been carried out.
+/// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
+/// from an unlisted node counts as possibly executed.
 const FORGOTTEN_MAX: usize = 64;
 
-/// How many bytes of short replies are remembered. There is a limit because the ring is backed up with every write.
+/// How many bytes of short replies are kept. The limit exists because the window is backed up with
+/// every write.
 pub const RING_BYTES_MAX: usize = 256 * 1024;
 
-/// The greatest length of a short reply. Of the longer ones, only the latest is remembered: they push out no short one.
+/// The greatest length of a short reply. Of the longer ones only the latest is kept, and they evict
+/// no short one.
 const SHORT_REPLY_MAX: usize = RING_BYTES_MAX / 4;
 
-/// Whether a reply of that length is a long one.
+/// Whether a reply of this length counts as long.
 pub(crate) fn is_long(reply: usize) -> bool {
     reply > SHORT_REPLY_MAX
 }
 
-/// The replies of the last [`RING_LEN`] requests of each sort, and the ids of clients before them. An empty ring is encoded as two
-/// bytes.
+/// The replies to the last [`RING_LEN`] requests of each sort (with and without a client id), and
+/// the client ids before them. An empty window is serialized as two bytes.
 ///
-/// The entries are stored in encoded form, since every write encodes them. An entry has the id, its span or a mark in place
-/// of the span, the id from the node if there are two, the length of the reply, and the reply.
+/// The entries are stored in serialized form, since every write serializes them. An entry consists
+/// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
+/// the length of the reply, and the reply.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(try_from = "Written")]
 pub struct Ring {
     /// Oldest first.
     entries: Vec<u8>,
-    /// None if no reply was forgotten that somebody may still ask for. This must be the last field: it is large, and rarely changes.
+    /// None if no reply was evicted that may still be asked for. This must be the last field: it is
+    /// large, and rarely changes.
     past: Option<Box<Past>>,
 }
 
-/// What is left of requests whose replies are forgotten.
+/// The ids of requests whose replies were evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(from = "(Vec<RequestId>, OldIds)")]
 struct Past {
-    /// For each node, the latest id whose reply was forgotten.
+    /// For each node, the latest id whose reply was evicted.
     of_nodes: Vec<RequestId>,
     of_clients: OldIds,
 }
 
-/// How a server recognises a request.
+/// The ids by which an actor deduplicates a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ids {
-    /// The id from the client. Its retries on any node have the same id.
+    /// The id from the client (an idempotency key). The client's retries on any node have the same
+    /// id.
     pub once: Option<RequestId>,
     /// The id from the first node that forwarded the request.
     pub id: Option<RequestId>,
@@ -107,23 +121,24 @@ pub struct Ids {
     pub again: bool,
 }
 
-/// Marks a length that does not fit into its byte: the next four bytes have it.
+/// Marks a length that does not fit into one byte. The next four bytes hold it.
 const LONG: u8 = u8::MAX;
 
 /// Marks, in place of the span, an id from a client. No span is that long.
 const OF_CLIENT: u16 = u16::MAX;
 
-/// Like [`OF_CLIENT`], but a node has forwarded the request: the id from this node follows.
+/// Like [`OF_CLIENT`], for a request that a node has forwarded. The id from that node follows.
 const FORWARDED: u16 = u16::MAX - 1;
 
 const _: () = assert!(SPAN_MAX < FORWARDED);
 
-/// The encoded form of a [`Ring`], not checked yet. It is no struct, and never gets another field: so no length comes before it, which
-/// would have to be moved into place with each write. What later releases remember is a field of the snapshot.
+/// The serialized form of a [`Ring`], not validated yet. It is a tuple and never gains a field, so
+/// it needs no length prefix, which would have to be moved into place with each write. Later
+/// releases add their data as fields of the snapshot.
 #[derive(Deserialize)]
 struct Written(Blob, Option<Box<Past>>);
 
-/// Takes an encoded [`Ring`] off the beginning of `bytes`, without a copy. None if it is cut off.
+/// Skips a serialized [`Ring`] at the front of `bytes`, without copying. None if it is truncated.
 #[inline]
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     growing::next(bytes)?;
@@ -160,7 +175,7 @@ impl From<(Vec<RequestId>, OldIds)> for Past {
 impl TryFrom<Written> for Ring {
     type Error = &'static str;
 
-    /// Accepts a ring from a peer if all its entries are complete.
+    /// Accepts a window from a peer if all its entries are complete.
     fn try_from(Written(entries, past): Written) -> Result<Self, &'static str> {
         let mut rest = &*entries;
         while !rest.is_empty() {
@@ -173,7 +188,7 @@ impl TryFrom<Written> for Ring {
     }
 }
 
-/// A request that is remembered.
+/// A remembered request.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
     /// The id from the client.
@@ -186,12 +201,14 @@ struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Whether the request failed. The layer above says so in the lowest bit of the reply.
+    /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
+    /// first byte.
     fn has_failed(&self) -> bool {
         self.reply.first().is_some_and(|first| first & 1 == 1)
     }
 
-    /// Whether the span of this entry says that request `id` is finished: its reply has arrived, or it was given up.
+    /// Whether the span of this entry shows that request `id` is finished: its reply has arrived,
+    /// or it was abandoned.
     fn is_after(&self, id: RequestId) -> bool {
         let says = self.once.is_none() && self.span > 0;
         says && self.id.is_some_and(|own| {
@@ -231,20 +248,20 @@ fn first_of(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
     Some((entry, rest))
 }
 
-/// What the ring knows of a request.
+/// The result of looking up a request in the dedup window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Known<'a> {
-    /// The request was not carried out yet, so it may be carried out now.
+    /// The request was not executed yet, so it may be executed now.
     New,
-    /// The request was carried out, with this reply.
+    /// The request was executed, with this reply.
     Replied(&'a [u8]),
-    /// The request was carried out, and its reply is forgotten; or the ring has forgotten whether it was carried out. It must not be
-    /// carried out now.
+    /// The request was executed and its reply is evicted, or it is no longer known whether it was
+    /// executed. It must not be executed now.
     Forgotten,
 }
 
 impl Ring {
-    /// Whether a request may be carried out.
+    /// Looks up a request, to decide whether it may be executed.
     pub fn judge(&self, ids: Ids, planted: Planted) -> Known<'_> {
         let mut is_over = false;
         for entry in self.entries() {
@@ -265,13 +282,13 @@ impl Ring {
         Known::New
     }
 
-    /// Whether a request of a client failed whose reply is [forgotten](Known::Forgotten). None if nobody knows whether it was carried
-    /// out.
+    /// Whether a client's request failed, given that its reply is [evicted](Known::Forgotten). None
+    /// if it is unknown whether the request was executed.
     pub fn has_failed(&self, ids: Ids) -> Option<bool> {
         self.past.as_ref()?.of_clients.has_failed(ids.once?)
     }
 
-    /// Whether a request that the ring does not know may have been carried out.
+    /// Whether a request that is not in the window may have been executed.
     fn may_have_forgotten(&self, Ids { id, again, .. }: Ids) -> bool {
         // A node gives an id to each request that it forwards, unless it has handled the request before.
         let Some(id) = id else { return again };
@@ -282,8 +299,8 @@ impl Ring {
         }
     }
 
-    /// Takes the time, in milliseconds since 1970, for the ids of clients: they are forgotten when their time is over. A ring that
-    /// is never told the time forgets them only when there are too many.
+    /// Advances the clock to this Unix time in milliseconds, and drops expired client ids. A window
+    /// whose clock is never advanced drops them only when there are too many.
     pub fn pass(&mut self, now: u64) {
         if let Some(past) = &mut self.past {
             past.of_clients.pass(now);
@@ -293,17 +310,17 @@ impl Ring {
         }
     }
 
-    /// Whether the ring has ids whose time can be over, so that it must be told the time.
+    /// Whether the window has ids that can expire, so that its clock must be advanced.
     pub fn is_aging(&self) -> bool {
         let past = self.past.as_ref();
         past.is_some_and(|past| !past.of_clients.is_empty())
     }
 
-    /// Remembers the reply to a new request, if the request has an id. Forgets the replies that are finished according to
-    /// its span, and the oldest ones if there are more than `most` of a sort.
+    /// Remembers the reply to a new request, if the request has an id. Evicts the replies that its
+    /// span shows to be finished, and the oldest ones if there are more than `most` of one sort.
     ///
     /// # Panics
-    /// If the reply is 4 GiB or longer; the limit for encoded replies is far lower.
+    /// If the reply is 4 GiB or longer. The limit for serialized replies is far lower.
     pub fn remember(&mut self, ids: Ids, reply: &[u8], most: usize) {
         let Ids { once, id, span, .. } = ids;
         if once.or(id).is_none() {
@@ -318,7 +335,7 @@ impl Ring {
         // A client may retry under its own id, even if its node has received the reply.
         let is_heard =
             |entry: &Entry<'_>| entry.once.is_none() && entry.id.is_some_and(|id| now.is_after(id));
-        // Short replies and long ones push out only their like.
+        // Short replies evict only short ones, and long replies only long ones.
         let of_like = |len: usize| match is_long(len) == is_long(reply.len()) {
             true => len,
             false => 0,
@@ -339,7 +356,7 @@ impl Ring {
         if heard {
             self.retain(|entry| !is_heard(&entry));
         }
-        // A loop, since a ring from a peer may have more entries than it should.
+        // A loop, since a window from a peer may have more entries than it should.
         while count >= most
             && let Some(forgotten) =
                 self.forget_oldest(|entry| entry.once.is_some() == once.is_some())
@@ -355,7 +372,7 @@ impl Ring {
         self.push(now);
     }
 
-    /// Forgets the oldest reply of a sort, and notes its ids. Returns the length of the reply.
+    /// Evicts the oldest reply of a sort, and records its ids. Returns the length of the reply.
     fn forget_oldest(&mut self, is_of_sort: impl Fn(&Entry<'_>) -> bool) -> Option<usize> {
         let mut rest = &self.entries[..];
         loop {
@@ -402,11 +419,12 @@ impl Ring {
         self.entries.extend_from_slice(entry.reply);
     }
 
-    /// An upper bound for the encoded length of this ring after one more reply of `reply` bytes.
+    /// An upper bound for the serialized length of this window after one more reply of `reply`
+    /// bytes.
     pub(crate) fn weight_with(&self, reply: usize) -> usize {
         const REST: usize = 128;
         if is_long(reply) {
-            // It replaces the long ones.
+            // A long reply replaces the other long ones.
             return self.weight_with(0) - self.long_bytes() + reply;
         }
         let of_past =
@@ -415,7 +433,7 @@ impl Ring {
         past + self.entries.len() + reply + REST
     }
 
-    /// How many bytes the long replies have.
+    /// The total size of the long replies.
     fn long_bytes(&self) -> usize {
         let lens = self.entries().map(|entry| entry.reply.len());
         lens.filter(|len| is_long(*len)).sum()
@@ -462,7 +480,7 @@ impl Ring {
 }
 
 impl Past {
-    /// The index of the latest forgotten id from the same node.
+    /// The index of the latest evicted id from the same node.
     fn latest_of_node(&self, id: RequestId) -> Option<usize> {
         let mut latest = self.of_nodes.iter();
         latest.position(|latest| latest.issuer() == id.issuer())
@@ -472,7 +490,7 @@ impl Past {
         match self.latest_of_node(id) {
             Some(at) => self.of_nodes[at] = self.of_nodes[at].max(id),
             None => {
-                // A loop, since a ring from a peer may have more entries than it should.
+                // A loop, since a window from a peer may have more entries than it should.
                 while self.of_nodes.len() >= FORGOTTEN_MAX {
                     self.of_nodes.remove(0);
                 }

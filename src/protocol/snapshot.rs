@@ -1,4 +1,5 @@
-//! What the keepers store of a server: its state, its timers, and its memory of requests.
+//! The snapshot format: what the keepers store of an actor, namely its state, its timers and its
+//! dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,67 +8,69 @@ use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::growing::{self, Later, is_default};
 use super::ring::{self, RING_BYTES_MAX, Ring};
 
-/// The largest backup: a state, the calls of its timers, a long reply, and the short replies and ids that a server remembers. It is
-/// below the longest frame of the transport.
+/// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
+/// replies and ids of the dedup window. It is below the transport's frame limit.
 pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
 
-/// What the keepers store of a server.
+/// What the keepers store of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The state. This must be the first field, for [`is_blank`] and [`due`].
     pub content: Content<Blob>,
-    /// The latest requests that the state includes, with their replies. Most of a large ring stays as it is, and a patch leaves
-    /// out the common end.
+    /// The dedup window: the latest requests that the state includes, with their replies. Most of a
+    /// large window stays unchanged, and a patch omits the common suffix.
     pub ring: Ring,
-    /// The timers that have names, the next one first. A node of 0.2.2 keeps them as they are, and does not ring them.
+    /// The named timers, the next one first. A node of release 0.2.2 preserves them, but does not
+    /// fire them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub named: Vec<Timer>,
-    /// What later releases add. It belongs to the state, and ends with it.
+    /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: Later,
 }
 
-/// The state of a server, as the layer above encodes it.
+/// The state of an actor, as the layer above serializes it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum Content<B> {
-    /// No call has succeeded since the server was created or deleted.
+    /// No call has succeeded since the actor was created or deleted.
     #[default]
     Nothing,
     /// The state.
     State(B),
-    /// The timer without a name, and the state.
+    /// The unnamed timer, and the state.
     Timed(Timer, B),
 }
 
-/// A call that a server wants to get later: see `engine/timers.rs`.
+/// A call that an actor has scheduled for itself: see `engine/timers.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Timer {
-    /// When, in milliseconds since 1970. This must be the first field, for [`due`].
+    /// The due time, as Unix time in milliseconds. This must be the first field, for [`due`].
     pub due: u64,
-    /// How many milliseconds after the call that asked for it; `u64::MAX` if that asked for a point in time. This must be the second
-    /// field, for [`timer`].
+    /// The requested delay in milliseconds, or `u64::MAX` if a point in time was requested. This
+    /// must be the second field, for [`timer`].
     pub after: u64,
-    /// The call, as the layer above encodes it.
+    /// The call, as the layer above serializes it.
     pub call: Blob,
-    /// Its name among the timers of its server. One timer may have none.
+    /// The name among the timers of the actor. One timer may be unnamed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub name: SmolStr,
-    /// The milliseconds from one round to the next. 0 if the timer rings once.
+    /// The period in milliseconds. 0 if the timer fires once.
     #[serde(default, skip_serializing_if = "is_default")]
     pub every: u64,
-    /// By how many milliseconds `due` was put off.
+    /// By how many milliseconds `due` was postponed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub late: u64,
-    /// When it became the first timer of its server, if it was due by then. Nobody had its call before.
+    /// When this became the first timer of its actor, if it was already due then. No node had its
+    /// call before that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub first_since: u64,
-    /// What later releases add.
+    /// Unknown fields of later releases.
     #[serde(default)]
     pub later: Later,
 }
 
 impl Timer {
-    /// A timer that rings `after` so many milliseconds, at the time `due`.
+    /// A timer that fires at the time `due`, with a requested delay of `after` milliseconds.
     pub fn new(due: u64, after: u64, call: Blob) -> Self {
         Self {
             due,
@@ -77,7 +80,7 @@ impl Timer {
         }
     }
 
-    /// The time that its handler sees, however often the timer was put off.
+    /// The time that the handler sees, however often the timer was postponed.
     pub fn time(&self) -> u64 {
         self.due.saturating_sub(self.late)
     }
@@ -93,12 +96,13 @@ impl<B> Content<B> {
     }
 }
 
-/// Whether an encoded [`Snapshot`] has no state, so that the next call creates the server anew.
+/// Whether a serialized [`Snapshot`] has no state (a tombstone), so that the next call creates the
+/// actor anew.
 pub fn is_blank(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
-/// The state in an encoded [`Snapshot`].
+/// The state in a serialized [`Snapshot`].
 pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
     let (variant, mut rest) = snapshot.split_first()?;
     match variant {
@@ -108,17 +112,17 @@ pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// When the server of an encoded [`Snapshot`] wants its next call.
+/// The due time of the first timer in a serialized [`Snapshot`].
 pub fn due(snapshot: &[u8]) -> Option<u64> {
     timer(snapshot).map(|(due, _)| due)
 }
 
-/// When the server of an encoded [`Snapshot`] wants its next call, and how many milliseconds after it has asked for it.
+/// The due time and the requested delay of the first timer in a serialized [`Snapshot`].
 pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
     first(snapshot).map(|(times, _)| times)
 }
 
-/// The first timer of an encoded [`Snapshot`].
+/// The first timer of a serialized [`Snapshot`].
 pub fn first_timer(snapshot: &[u8]) -> Option<Timer> {
     growing::read(first(snapshot)?.1).ok()
 }
@@ -143,14 +147,14 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
     }
 }
 
-/// Skips an encoded state and ring. Returns the named timers, if there are any.
+/// Skips a serialized state and dedup window. Returns the named timers, if there are any.
 fn named_after(mut rest: &[u8]) -> Option<&[u8]> {
     growing::next(&mut rest)?;
     ring::skip(&mut rest)?;
     (growing::number(&mut rest)? > 0).then_some(rest)
 }
 
-/// A [`Snapshot`] that borrows its contents, for encoding.
+/// A [`Snapshot`] that borrows its contents, for serialization.
 #[derive(Debug, Serialize)]
 pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::content`].
@@ -165,7 +169,7 @@ pub struct SnapshotRef<'a> {
 }
 
 impl SnapshotRef<'_> {
-    /// Encodes the snapshot, within [`BACKUP_BYTES_MAX`].
+    /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
     pub(crate) fn encode(&self) -> Result<Blob, String> {
         blob::collect_within(BACKUP_BYTES_MAX, |to| {
             growing::write(self, to).map_err(|error| format!("it cannot be written: {error}"))
@@ -174,7 +178,7 @@ impl SnapshotRef<'_> {
 }
 
 impl Snapshot {
-    /// Decodes a snapshot.
+    /// Deserializes a snapshot.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         growing::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
     }

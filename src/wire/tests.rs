@@ -1,4 +1,4 @@
-//! Tests the frames, as nodes send them, and as bytes that make no sense.
+//! Tests frames, both as nodes send them and as malformed bytes.
 
 mod calls;
 mod later;
@@ -177,7 +177,8 @@ proptest! {
         let _ = crate::protocol::snapshot::Snapshot::decode(&bytes);
     }
 
-    /// Changes, cuts or doubles a few bytes of valid frames. Such bytes get further into the decoder than random ones.
+    /// Changes, truncates or duplicates a few bytes of valid frames. Such bytes get further into
+    /// the decoder than random ones.
     #[test]
     fn a_frame_that_was_touched_never_panics_nor_says_more_than_it_holds(
         changes in proptest::collection::vec((any::<usize>(), any::<u8>(), 0_u8..3), 1..8),

@@ -1,23 +1,25 @@
-//! Which versions of the messages a release understands, and which of them two nodes use.
+//! Protocol version negotiation: which wire versions a release understands, and which of them two
+//! nodes use.
 
-/// The version of the messages that this release sends.
+/// The wire version that this release sends.
 pub(crate) const VERSION: u8 = 12;
 
 /// The oldest version that this release understands.
 const OLDEST: u8 = 12;
 
-/// The most characters of the name of a release.
+/// The length limit of a release name.
 const NAME_MAX: usize = 32;
 
-/// What each side of a handshake says first. These bytes have the same form in every release: the oldest and the newest version, the
-/// length of the name, and the name. So two releases that have nothing else in common can say so.
+/// What each side of a handshake sends first. The format is the same in every release: the oldest
+/// and the newest version, the length of the name, and the name. So even two releases with nothing
+/// else in common can report their incompatibility.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Release {
-    /// The oldest version of the messages that it understands.
+    /// The oldest wire version that the release understands.
     oldest: u8,
-    /// The newest one.
+    /// The newest wire version that the release understands.
     newest: u8,
-    /// Its name.
+    /// The name of the release.
     name: String,
 }
 
@@ -31,13 +33,14 @@ impl Release {
         }
     }
 
-    /// The bytes by which a node names its release.
+    /// Serializes the release for the handshake.
     pub(crate) fn said(&self) -> Vec<u8> {
         let name = &self.name.as_bytes()[..self.name.len().min(NAME_MAX)];
         [&[self.oldest, self.newest, name.len() as u8], name].concat()
     }
 
-    /// Reads what the other side says, and returns what follows it. None if no node says this.
+    /// Deserializes the other side's release, and returns the bytes after it. None if no node would
+    /// send these bytes.
     pub(crate) fn read(said: &[u8]) -> Option<(Self, &[u8])> {
         let ([oldest, newest, len], rest) = said.split_first_chunk()?;
         let (name, rest) = rest.split_at_checked(usize::from(*len))?;
@@ -55,10 +58,11 @@ impl Release {
         (oldest <= newest).then_some((release, rest))
     }
 
-    /// The version of the messages between us and a node of that release: the newest one that both understand.
+    /// Negotiates the wire version with a node of that release: the newest one that both
+    /// understand.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no common version.
     pub(crate) fn agree(&self, theirs: &Self) -> Result<u8, TooFarApart> {
         let newest = self.newest.min(theirs.newest);
         if newest >= self.oldest.max(theirs.oldest) {
@@ -75,7 +79,7 @@ impl Release {
     }
 }
 
-/// Two releases understand no common version of the messages.
+/// Two releases have no wire version in common.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "it runs release {theirs}, and this node {ours}, which is too far apart to be in one cluster: first upgrade {older} to a release \

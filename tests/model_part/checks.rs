@@ -1,4 +1,5 @@
-//! What must always hold, what must hold after quiet time, and the cases that must occur.
+//! The safety properties, the liveness properties (which hold after a quiet period), and the cases
+//! that must occur.
 
 use stateright::{Model, Property};
 
@@ -7,7 +8,7 @@ use super::server::{Call, ROUND, RUNG};
 use super::world::{Action, Cfg, World};
 use crate::model::net::{KEY, Set, bit, has, index};
 
-/// How many ticks a quiet cluster gets to do what is left.
+/// How many ticks a quiet cluster gets to finish its remaining work.
 const QUIET_TICKS: usize = 8;
 
 pub const UNBROKEN: &str = "a part finds no invariant broken, and answers each waiter once";
@@ -135,7 +136,8 @@ fn cases() -> Vec<Property<Cfg>> {
     ]
 }
 
-/// Bounded liveness: if the world is quiet, a few ticks must reach the goal. From any other state, the search gets to quiet ones.
+/// Bounded liveness: if the world is quiet, a few ticks must reach the goal. From any other state,
+/// the search reaches quiet ones.
 fn in_time(w: &World, goal: impl Fn(&World) -> bool) -> bool {
     if !w.is_quiet() || goal(w) {
         return true;
@@ -159,12 +161,12 @@ fn applied(w: &World, call: Call) -> usize {
         .count()
 }
 
-/// Whether the world is quiet, and a change is in the state whose cast has not left.
+/// Whether the world is quiet, and the state has a change whose cast was not sent.
 fn lacks_casts(w: &World) -> bool {
     w.is_quiet() && w.books.casts.len() < applied(w, Call::AddAndCast)
 }
 
-/// The members that own the server.
+/// The members that own the actor.
 fn owners(w: &World) -> Set {
     let members = w.nodes(w.view.members);
     members
@@ -176,7 +178,8 @@ fn any_active(w: &World, is_it: impl Fn(&Node) -> bool) -> bool {
     w.nodes(w.view.active()).any(|(_, node)| is_it(node))
 }
 
-/// Whether the next call can begin at a node that needs a hint, and has one to one of these nodes.
+/// Whether the next call can begin at a node that needs a hint, and has one that names one of these
+/// nodes.
 fn has_hint_to(w: &World, nodes: Set) -> bool {
     let has_hint = |node: &Node| {
         let needs_one = node.server.is_none() && !node.part.engine().has_authority(&KEY);

@@ -1,4 +1,4 @@
-//! A node: a real part, its server, its clients, and the driver between them.
+//! A node: a real shard, its actor, its clients, and the driver between them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -13,14 +13,14 @@ use statekeeper::protocol::view::View;
 use super::server::{self, Call, Server};
 use crate::model::net::{KEY, MAIN, Val, id, index};
 
-/// A whole frame, as the part has filled it.
+/// A whole frame, as the shard has filled it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Frame {
     head: Head,
     messages: Vec<Msg>,
 }
 
-/// Who waits for the part.
+/// Who waits for the shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Waiter {
     Client,
@@ -29,29 +29,30 @@ pub enum Waiter {
     Handler,
 }
 
-/// Follows the state of the server. It asks again after a `Changed` and with each new view, but never only because time has passed.
+/// Follows the state of the actor. It asks again after a `Changed` and with each new view, but
+/// never polls.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Watcher {
     /// The state in the last answer.
     pub knows: Val,
-    /// Whether it has asked since the last news.
+    /// Whether the watcher has asked since the last notification.
     has_asked: bool,
 }
 
-/// What a node lets the world know.
+/// The observable output of a node.
 #[derive(Debug)]
 pub enum Said {
     /// A client or a watcher gets this state.
     Reply(Val),
-    /// Another server gets this state by a cast.
+    /// Another actor gets this state through a cast.
     Cast(Val),
-    /// Another server gets this state by the call of a handler.
+    /// Another actor gets this state through a handler's call.
     Call(Val),
-    /// The part reports a broken invariant, or answers somebody who does not wait.
+    /// The shard reports a broken invariant, or answers a token that is not waiting.
     Broken,
 }
 
-/// A living node.
+/// A live node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     pub part: Part,
@@ -111,7 +112,7 @@ impl Node {
         self.part.handle(lease, Input::Install { view, left });
     }
 
-    /// Offers the server for rest. The part decides.
+    /// Offers the actor for passivation. The shard decides.
     pub fn rest(&mut self) {
         if let Some(server) = &self.server {
             let (key, gen_, words) = (KEY.clone(), server.gen_, server.last_words());
@@ -119,7 +120,7 @@ impl Node {
         }
     }
 
-    /// Ends the server. The next request starts it again.
+    /// Kills the actor. The next request restarts it.
     pub fn kill(&mut self) {
         let Some(server) = self.server.take() else {
             return;
@@ -149,7 +150,7 @@ impl Node {
         Some((index(to), Frame { head, messages }))
     }
 
-    /// Lets the part, the server and the watcher work until each of them waits.
+    /// Runs the shard, the actor and the watcher until all of them wait.
     pub fn work(&mut self, calls: &[Call]) -> Vec<Said> {
         let (mut said, mut inputs) = (Vec::new(), VecDeque::new());
         loop {
@@ -179,7 +180,7 @@ impl Node {
         }
     }
 
-    /// Carries out an effect. Returns the input that follows from it.
+    /// Executes an effect. Returns the input that follows from it.
     fn carry_out(&mut self, effect: Effect, said: &mut Vec<Said>) -> Option<Input> {
         match effect {
             Effect::Start {
@@ -205,7 +206,7 @@ impl Node {
                 said.push(Said::Call(server.state()));
                 return Some(ran);
             }
-            // The handler has ended with its server.
+            // The handler has ended with its actor.
             Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
             Effect::Progress(epoch, Progress::Complete) => return Some(Input::Calm(epoch)),
             Effect::Broken(_)
@@ -235,7 +236,7 @@ impl Node {
                 }
                 Some(Said::Reply(state))
             }
-            // A leaving node gives its servers up, with the calls that they have handled.
+            // A leaving node gives up its actors, with the calls that they have handled.
             (Some(_), Answer::Unknown) if is_leaving => None,
             _ => Some(Said::Broken),
         }
@@ -258,7 +259,8 @@ impl Node {
         }
     }
 
-    /// A token that nobody has now. A counter would keep states apart that differ only in their past.
+    /// A token that is not in use. A counter would distinguish states that differ only in their
+    /// history.
     fn free_token(&self) -> u64 {
         self.waiters
             .last_key_value()

@@ -1,5 +1,5 @@
-//! The server of the model. Its state counts the calls that changed it, and the program's [`Backup`] keeps its versions, its retries and
-//! its timers.
+//! The actor of the model. Its state counts the calls that changed it, and the production
+//! [`Backup`] keeps its versions, its dedup window and its timers.
 
 use std::collections::VecDeque;
 
@@ -15,27 +15,28 @@ use statekeeper::protocol::types::{Epoch, Key, Kind};
 
 use crate::model::net::{KEY, Val};
 
-/// When the timer is due. A tick of the model takes as long, so that each one can ring it.
+/// When the timer is due. A tick of the model takes as long, so that each tick can fire it.
 pub const DUE_MS: u64 = 1_000;
 
-/// The operation that the call of the timer counts.
+/// The operation that the timer's call counts.
 pub const RUNG: u8 = 7;
 
-/// The operation that the repeated timer counts. Its first round fails; the second one counts, and ends the timer.
+/// The operation that the repeating timer counts. Its first round fails; the second one counts, and
+/// cancels the timer.
 pub const ROUND: u8 = 6;
 
 /// What the handler does with a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Call {
-    /// It changes the state.
+    /// Changes the state.
     Add,
-    /// It changes the state, and casts the new one to another server.
+    /// Changes the state, and casts the new state to another actor.
     AddAndCast,
-    /// It changes the state, and sets the timer.
+    /// Changes the state, and sets the timer.
     AddAndSetTimer,
-    /// It changes the state, and sets two timers with names for one time. One of them is repeated.
+    /// Changes the state, and sets two named timers for the same time. One of them repeats.
     AddAndSetTimers,
-    /// It calls another server with the state that it began with.
+    /// Calls another actor with the state that the handler started with.
     Tell,
 }
 
@@ -44,7 +45,7 @@ pub fn request(op: u8) -> Request {
     requests::plain(Blob::from(&[0, op]))
 }
 
-/// The state in an encoded backup.
+/// The state in a serialized backup.
 pub fn state_in(data: &[u8]) -> Val {
     state_of(&Backup::read(data, 0).expect("a backup"))
 }
@@ -55,7 +56,7 @@ fn state_of(backup: &Backup) -> Val {
         .map_or(Val::default(), |state| Val::decode(state))
 }
 
-/// A running server.
+/// A running actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Server {
     pub gen_: Epoch,
@@ -84,7 +85,8 @@ impl Server {
         self.backup.last_words(|| 0)
     }
 
-    /// Handles the next request, unless a handler waits. Returns the inputs for the part. A handler that begins to wait takes `token`.
+    /// Handles the next request, unless a handler is waiting. Returns the inputs for the shard. A
+    /// handler that begins to wait takes `token`.
     pub fn handle_next(&mut self, calls: &[Call], token: u64) -> Option<Vec<Input>> {
         if self.waiting.is_some() {
             return None;
@@ -105,7 +107,7 @@ impl Server {
         Some(vec![input])
     }
 
-    /// Lets the handler with this token go on. None if that handler belonged to an earlier server.
+    /// Resumes the handler with this token. None if that handler belonged to an earlier activation.
     pub fn resume(&mut self, token: u64) -> Option<Input> {
         let (_, request) = self.waiting.take_if(|(of, _)| *of == token)?;
         Some(self.reply(&request, None, Vec::new()))
@@ -165,7 +167,7 @@ impl Server {
             ROUND => self.reply(request, Some(ROUND), vec![TimerChange::Cancel(timer.name)]),
             op => self.reply(request, Some(op), Vec::new()),
         };
-        // A timer that a planted defect keeps would ring without end.
+        // A timer that a planted defect keeps would fire for ever.
         let next = self
             .backup
             .next_ring(request)

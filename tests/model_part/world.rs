@@ -1,4 +1,4 @@
-//! The state of the model, what can happen to it, and what comes of that.
+//! The state of the model, its actions, and their transitions.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -19,34 +19,35 @@ const ALL: Set = 0b111;
 /// What the second view does to one of the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Fate {
-    /// It crashes, and the frames that it sent are lost.
+    /// The node crashes, and the frames that it sent are lost.
     Crash,
-    /// It is evicted, and runs on without a lease.
+    /// The node is evicted, and keeps running without a lease.
     Evict,
-    /// It hands its servers over.
+    /// The node hands over its actors.
     Leave,
-    /// It joins the two others, and becomes the home.
+    /// The node joins the two others, and becomes the home.
     Join,
 }
 
-/// One configuration. In a [`World`], the counts say what may still happen.
+/// One configuration. In a [`World`], the counts are the remaining budget.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Cfg {
     /// Clients make these calls, in this order, each at any node.
     pub calls: &'static [Call],
-    /// Whether a call may begin while frames are under way.
+    /// Whether a call may begin while frames are in flight.
     pub overlap: bool,
     /// One of these may happen, at any time.
     pub fates: &'static [Fate],
-    /// How many nodes begin to watch the server.
+    /// How many nodes begin to watch the actor.
     pub watchers: u8,
-    /// How often the server goes to rest.
+    /// How often the actor is passivated.
     pub rests: u8,
-    /// How often the server ends while its node lives.
+    /// How often the actor is killed while its node lives.
     pub kills: u8,
-    /// How often the node of the server is without a lease for a while.
+    /// How often the actor's node is without a lease for a while.
     pub lapses: u8,
-    /// How many ticks the home gets at any time. Further ones come only when nothing is under way.
+    /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
+    /// flight.
     pub ticks: u8,
     pub planted: Planted,
 }
@@ -90,21 +91,21 @@ impl<T> Hash for Shared<T> {
     }
 }
 
-/// What the nodes have let others know.
+/// The ledger of what the nodes have made observable.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Books {
     /// The changes in replies.
     pub replied: Set,
-    /// The changes that the other server has heard of.
+    /// The changes that the other actor has observed.
     pub heard: Set,
-    /// The states in the casts, in the order in which they left.
+    /// The states in the casts, in the order in which they were sent.
     pub casts: Vec<Val>,
-    /// Whether a node without a lease has spoken to the other server.
+    /// Whether a node without a lease has sent something to the other actor.
     pub is_unleased: bool,
     pub is_broken: bool,
 }
 
-/// A state.
+/// A state of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct World {
     pub left: Cfg,
@@ -115,7 +116,8 @@ pub struct World {
     pub epoch: u8,
     pub books: Books,
     nodes: BTreeMap<u8, Shared<Node>>,
-    /// The frames under way, sorted by sender and receiver. Those of one link are in the order in which they left.
+    /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
+    /// sending.
     mail: Vec<((u8, u8), Shared<Frame>)>,
     now_ms: u64,
 }
@@ -150,12 +152,12 @@ impl World {
         }
     }
 
-    /// The living nodes of this set.
+    /// The live nodes of this set.
     pub fn nodes(&self, set: Set) -> impl Iterator<Item = (u8, &Node)> {
         iter(set).filter_map(|n| Some((n, &*self.nodes.get(&n)?.1)))
     }
 
-    /// The newest state that a member has. The server goes on with this one.
+    /// The newest state that any member has. The actor continues from it.
     pub fn state(&self) -> Val {
         let copies = self.nodes(self.view.members).filter_map(|(_, node)| {
             let engine = node.part.engine();
@@ -171,7 +173,7 @@ impl World {
             .map_or(Val::default(), |(.., data)| state_in(data))
     }
 
-    /// Whether no frame is under way, and every member has the last view and its lease.
+    /// Whether no frame is in flight, and every member has the last view and its lease.
     pub fn is_quiet(&self) -> bool {
         let is_ready = |(_, node): (u8, &Node)| node.epoch() == self.epoch && node.is_leased;
         self.mail.is_empty() && self.nodes(self.view.members).all(is_ready)
@@ -182,9 +184,10 @@ impl World {
         self.nodes(nodes).any(|(_, node)| node.has(waiter))
     }
 
-    /// What may happen next.
+    /// The enabled actions.
     pub fn choices(&self, acts: &mut Vec<Action>) {
-        // A barrier of three has too many orders. So its frames arrive all at once, between any two other events.
+        // A barrier of three nodes has too many interleavings. So its frames arrive all at once,
+        // between any two other events.
         if self.epoch > 1 && self.view.members == ALL {
             acts.extend(self.mail.first().map(|_| Action::DeliverAll));
         } else {
@@ -273,7 +276,7 @@ impl World {
         }
     }
 
-    /// All members get a tick, and all that they send arrives.
+    /// All members get a tick, and everything that they send arrives.
     pub fn pass_time(&mut self) {
         self.tick(self.view.members);
         self.deliver_all();
@@ -315,7 +318,8 @@ impl World {
         }
     }
 
-    /// Something happens at a node. The node does all that follows from it, and sends its frames.
+    /// Applies an event at a node. The node does everything that follows from it, and sends its
+    /// frames.
     fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
         let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
         event(&mut node);

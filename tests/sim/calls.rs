@@ -1,4 +1,4 @@
-//! What clients and servers say to each other, and its bytes.
+//! The calls and replies between simulated clients and actors, and their serialization.
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::PARTS;
@@ -7,37 +7,38 @@ use statekeeper::protocol::engine::{Answer, Request};
 use statekeeper::protocol::part::requests;
 use statekeeper::protocol::types::{Key, Kind, RequestId};
 
-/// The first byte of a [`Call`]. The requests that a part makes or reads itself begin with others.
+/// The first byte of a [`Call`]. The requests that a shard creates or parses itself begin with
+/// other bytes.
 const CALL: u8 = 0;
 
-/// Numbers operations.
+/// Identifies an operation.
 pub type OpId = u64;
 
-/// The operation that the timer of `op` carries out. No client counts that far.
+/// The operation that the timer of `op` executes. No client's ids get that high.
 pub fn ring_of(op: OpId) -> OpId {
     1_000_000 + op
 }
 
-/// How a server behaves, by its server type.
+/// How an actor behaves, by its actor type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sort {
     /// Mostly written to.
     Ledger,
     /// Mostly read.
     Board,
-    /// Some calls panic, which ends the server.
+    /// Some calls panic, which crashes the actor.
     Fragile,
 }
 
 impl Sort {
     const ALL: [Self; 3] = [Self::Ledger, Self::Board, Self::Fragile];
 
-    /// Of the key with that number.
+    /// The sort of the key with that number.
     pub fn of(n: usize) -> Self {
         Self::ALL[n % Self::ALL.len()]
     }
 
-    /// How many of a hundred calls read, and how many fail.
+    /// The percentages of calls that read, and that fail.
     pub fn habits(self) -> (u64, u64) {
         match self {
             Self::Ledger => (20, 3),
@@ -47,26 +48,26 @@ impl Sort {
     }
 }
 
-/// The key with that number: servers of different types have the same names.
+/// The key with that number. Actors of different types share names.
 pub fn key(n: usize) -> Key {
     let name = format!("k{}", n / Sort::ALL.len());
     Key::new(Kind(Sort::of(n) as u32), name)
 }
 
-/// The part that a key belongs to.
+/// The shard that a key belongs to.
 pub fn part_of(key: &Key) -> usize {
     (key.hash() % PARTS as u64) as usize
 }
 
-/// What a client asks.
+/// A client's call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Call {
     pub key: usize,
     pub op: OpId,
     pub is_read: bool,
-    /// The server fails when it handles this for the first time, and would not the next time.
+    /// The handler fails the first time that it gets this call, and would succeed the next time.
     pub fails: bool,
-    /// It deletes the server.
+    /// The call deletes the actor.
     pub deletes: bool,
     pub extra: Extra,
 }
@@ -97,27 +98,28 @@ impl Call {
     }
 }
 
-/// What a handler does beside its read or its write.
+/// What a handler does in addition to its read or write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Extra {
     None,
-    /// It casts the state that it leaves behind to that key.
+    /// Casts the resulting state to that key.
     Cast {
         to: usize,
     },
-    /// It calls that key with the state that it begins with.
+    /// Calls that key with the state that the handler started with.
     Call {
         to: usize,
     },
-    /// It hears what such a cast or call tells.
+    /// Receives the state from such a cast or call.
     Hear(News),
-    /// If it writes, and its server has no timer, it sets one.
+    /// Sets a timer, if the handler writes and its actor has no timer.
     Timer {
         after_ms: u64,
     },
 }
 
-/// What a server tells another of its state: the version, how many operations that has, and the last of them.
+/// What an actor reports of its state to another: the version, its number of operations, and the
+/// last of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct News {
     pub key: usize,
@@ -126,18 +128,18 @@ pub struct News {
     pub last: Option<OpId>,
 }
 
-/// What a request wants of a server.
+/// The kind of a request to an actor.
 #[derive(Debug)]
 pub enum Asked {
     Call(Call),
-    /// The call of the timer.
+    /// The timer's call.
     Timer,
-    /// The version.
+    /// A watcher's request for the version.
     Watch,
 }
 
 impl Asked {
-    /// Reads a request, also a condemned one.
+    /// Parses a request, even a quarantined one.
     pub fn of(request: &Request) -> Self {
         match request.condemned().map_or(request.call(), |(_, call)| call) {
             [CALL, call @ ..] => Self::Call(decode(call)),
@@ -146,20 +148,21 @@ impl Asked {
     }
 }
 
-/// What a server replies.
+/// An actor's reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
     Counted(Counted),
     /// To a watcher: how many operations were applied.
     Version(u64),
-    /// Only how the request ended: the server has forgotten its reply, or no handler has made one.
+    /// Only the outcome of the request: the actor has evicted its reply, or no handler has made
+    /// one.
     Bare {
         failed: bool,
     },
 }
 
 impl Reply {
-    /// The ring reads from the lowest bit of a reply whether its request failed.
+    /// The dedup window reads from the lowest bit of a reply whether its request failed.
     pub fn write(&self) -> Blob {
         let failed = match self {
             Self::Counted(Counted { failed, .. }) | Self::Bare { failed } => *failed,
@@ -181,8 +184,8 @@ impl Reply {
     }
 }
 
-/// What a client gets: the operations that were applied, with its own; a read gets all of them, and so does the report of a
-/// failure.
+/// What a client gets: the number of applied operations, including its own. A read also gets the
+/// whole log, and so does a failure.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Counted {
     pub key: usize,
@@ -190,9 +193,9 @@ pub struct Counted {
     pub is_read: bool,
     pub count: u64,
     pub log: Vec<OpId>,
-    /// It was not applied.
+    /// The operation was not applied.
     pub failed: bool,
-    /// The operation whose timer has not rung yet.
+    /// The operation whose timer has not fired yet.
     pub timer: Option<OpId>,
 }
 

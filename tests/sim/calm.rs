@@ -1,4 +1,5 @@
-//! Knows since when nothing has disturbed the cluster. Some promises hold only for such times.
+//! Tracks since when the cluster is quiescent: no fault, view change or link failure has disturbed
+//! it. Some guarantees hold only in such periods.
 
 use statekeeper::Status;
 use statekeeper::protocol::types::Hosts;
@@ -6,16 +7,16 @@ use statekeeper::protocol::types::Hosts;
 use super::cluster::{Cluster, Event};
 use super::process::{LATENCY_MAX, Leaving, Process};
 
-/// The time between two looks at the cluster.
+/// The interval between two checks for quiescence.
 const LOOK_MS: u64 = 200;
 
 impl Cluster {
-    /// Notes a fault, a new view or the end of a link.
+    /// Records a fault, a new view or the end of a link.
     pub(super) fn disturb(&mut self) {
         self.calm_since = None;
     }
 
-    /// Notes whether the cluster is calm, and judges what it owes then.
+    /// Records whether the cluster is quiescent, and if so checks the guarantees that hold then.
     pub(super) fn look(&mut self) {
         self.calm_since = self.is_calm().then(|| self.calm_since.unwrap_or(self.now));
         if let Some(since) = self.calm_since {
@@ -35,7 +36,8 @@ impl Cluster {
         self.network.is_calm(self.now) && self.processes.values().all(is_well) && self.is_healed()
     }
 
-    /// Whether all processes are in one view, which has nobody else, and its copies are in place.
+    /// Whether all processes are in one view, which has no other members, and all its copies are in
+    /// place.
     pub fn is_healed(&self) -> bool {
         let Some(view) = self.processes.values().next().map(|p| p.members.view()) else {
             return false;

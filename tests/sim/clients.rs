@@ -1,4 +1,5 @@
-//! The load: clients that count, each with one operation at a time, and with retries under the same id.
+//! The workload: clients that increment counters, each with one operation at a time, and with
+//! retries under the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,23 +12,24 @@ use super::cluster::{Cluster, Event};
 use super::invariants::{End, hints};
 use super::plan::Plan;
 
-/// Fewer writes and failures of one key than the ring remembers, so that no retry of a client comes too late.
+/// Fewer writes and failures per key than the dedup window holds, so that no client's retry comes
+/// too late.
 const WRITES_PER_KEY_MAX: usize = 28;
 
-/// How long a client waits for an answer, in milliseconds.
+/// The timeout of a client, in milliseconds.
 pub const PATIENCE: u64 = 1_500;
 
-/// One try of an operation.
+/// One attempt of an operation.
 #[derive(Clone, Debug)]
 struct Try {
     client: usize,
     process: u64,
     call: Call,
-    /// The node that the process took for the owner.
+    /// The node that the process assumed to be the owner.
     hint: Option<NodeId>,
 }
 
-/// An operation under way.
+/// An operation in progress.
 #[derive(Clone, Debug)]
 struct Current {
     call: Call,
@@ -35,7 +37,7 @@ struct Current {
     id: Option<RequestId>,
     token: Option<u64>,
     tries: usize,
-    /// Some try may have been carried out.
+    /// Some attempt may have been executed.
     maybe: bool,
 }
 
@@ -55,20 +57,20 @@ impl Current {
 #[derive(Debug)]
 pub struct Clients {
     current: Vec<Option<Current>>,
-    /// The tries that wait for an answer.
+    /// The attempts that wait for an answer.
     tries: BTreeMap<u64, Try>,
     begun: BTreeMap<usize, usize>,
-    /// The operations on which a server has failed.
+    /// The operations on which a handler has failed.
     pub failed: BTreeSet<OpId>,
     next_op: OpId,
     next_token: u64,
-    /// No new operations.
+    /// Whether the clients begin no new operations.
     pub stopped: bool,
     /// By token: the answer of a probe.
     pub probes: BTreeMap<u64, Option<Counted>>,
     /// The tokens of the probes whose keys were unavailable.
     pub unavailable: BTreeSet<u64>,
-    /// By token: the answer to who listed keys.
+    /// By token: the answer to a listing of keys.
     pub pages: BTreeMap<u64, Page>,
 }
 
@@ -108,7 +110,7 @@ impl Clients {
 }
 
 impl Cluster {
-    /// A client goes on: with a new operation, or with another try of its last one.
+    /// Runs a client's next step: a new operation, or a retry of its last one.
     pub fn client(&mut self, client: usize) {
         let pace = self.plan.client_pace;
         let pause = self.dice.between(pace / 2, pace * 2);
@@ -146,7 +148,8 @@ impl Cluster {
         self.try_operation(client, pause);
     }
 
-    /// What the handler of the next operation does beside it. No timer is set after the faults, so that the run need not wait for it.
+    /// The side effect of the next operation's handler. No timer is set after the faults have
+    /// ended, so that the run need not wait for it.
     fn extra(&mut self) -> Extra {
         if self.dice.percent(self.plan.casts) {
             let to = self.dice.between(0, self.plan.keys as u64) as usize;
@@ -162,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// The client of a mortal key goes on: write, read, delete, read.
+    /// Runs the next step of a mortal key's client: write, read, delete, read.
     fn go_on_with_mortal(&mut self, client: usize) {
         let at = self.plan.keys + client - self.plan.clients;
         let begun = self.clients.begun.entry(at).or_default();
@@ -186,7 +189,7 @@ impl Cluster {
         self.try_operation(client, self.plan.client_pace);
     }
 
-    /// Another try, at any node.
+    /// Makes another attempt, at a random node.
     fn try_operation(&mut self, client: usize, pause: u64) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
         let process = self.dice.pick(&running);
@@ -212,7 +215,7 @@ impl Cluster {
         self.ask(process, token, &call, id);
     }
 
-    /// Asks a node on behalf of a client.
+    /// Sends a call to a node on behalf of a client.
     fn ask(&mut self, p: u64, token: u64, call: &Call, id: Option<RequestId>) {
         let (key, request) = (key(call.key), call.request(id));
         if self.calls_directly(p, &key) {
@@ -230,7 +233,8 @@ impl Cluster {
         );
     }
 
-    /// The hint that a process has for a key. Counts how good the hints are of the calls that must be answered.
+    /// The hint that a process has for a key. Counts the quality of the hints of calls that must be
+    /// answered.
     fn hint(&mut self, p: u64, key: &Key) -> Option<NodeId> {
         let part = part_of(key);
         let hint = self.processes[&p].parts[part].part.hint(key)?.clone();
@@ -245,7 +249,7 @@ impl Cluster {
         Some(hint)
     }
 
-    /// The client has waited long enough for that try.
+    /// The attempt with this token has timed out.
     pub fn give_up(&mut self, client: usize, token: u64) {
         let Some(of) = self.clients.tries.remove(&token) else {
             return;
@@ -264,19 +268,19 @@ impl Cluster {
         self.go_on(client, true);
     }
 
-    /// The server has failed: the operation is not carried out, nor will any try of it be.
+    /// The handler has failed: the operation is not applied, and no attempt of it will be.
     fn failed(&mut self, client: usize, counted: &Counted) {
         self.count("failures");
         self.books.failed(counted);
         if let Some(current) = &mut self.clients.current[client] {
             current.maybe = false;
-            // There is no other try.
+            // There is no retry.
             current.id = None;
         }
         self.go_on(client, false);
     }
 
-    /// The server has forgotten its reply, and knows only whether the operation failed.
+    /// The actor has evicted its reply, and knows only whether the operation failed.
     fn forgotten(&mut self, client: usize, op: OpId, failed: bool) {
         self.count("replies forgotten");
         if let Some(op) = self.books.ops.get_mut(&op) {
@@ -290,7 +294,7 @@ impl Cluster {
         self.after(self.plan.client_pace, Event::Client(client));
     }
 
-    /// A try has no reply; `maybe` it was carried out all the same.
+    /// Handles an attempt without a reply. `maybe`: it may have been executed anyway.
     fn go_on(&mut self, client: usize, maybe: bool) {
         let (enough, pause) = (self.dice.percent(10), self.dice.between(20, 300));
         let stopped = self.clients.stopped;
@@ -299,7 +303,7 @@ impl Cluster {
         };
         current.maybe |= maybe;
         current.token = None;
-        // Without an id there is no other try.
+        // Without an id there is no retry.
         if current.id.is_none() || (enough && current.tries > 1) || stopped {
             let end = if current.maybe {
                 End::Unknown
@@ -314,7 +318,7 @@ impl Cluster {
         self.after(pause, Event::Client(client));
     }
 
-    /// An answer reaches the client that waits for it, if it still does.
+    /// Delivers an answer to its client, if that still waits.
     pub fn answer_client(&mut self, token: u64, answer: &Answer) {
         if let Some(probe) = self.clients.probes.get_mut(&token) {
             if let Some(Reply::Counted(counted)) = Reply::of(answer) {
@@ -377,7 +381,7 @@ impl Cluster {
             Answer::Condemned(_) => {
                 self.count("condemned by the last node");
                 if let Some(current) = &mut self.clients.current[client] {
-                    // No try was carried out, and there is no other one.
+                    // No attempt was executed, and there is no retry.
                     (current.maybe, current.id) = (false, None);
                 }
                 self.go_on(client, false);

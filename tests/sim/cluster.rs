@@ -1,4 +1,5 @@
-//! The event loop: everything that happens, one thing after another in virtual time.
+//! The event loop of the discrete-event simulation: everything happens sequentially, in virtual
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,13 @@ use super::plan::Plan;
 use super::process::Process;
 use crate::support::dice::Dice;
 
-/// What the wall clocks of all nodes show when a run begins, in milliseconds since 1970.
+/// The wall-clock time of all nodes when a run begins, as Unix time in milliseconds.
 const BEGIN_MS: u64 = 1_700_000_000_000;
 
-/// In how many percent of the ticks an idle server goes to rest, by the run.
+/// The chance per tick, in percent, that an idle actor is passivated. Each run picks one.
 const RESTS: [u64; 4] = [0, 1, 5, 30];
 
-/// What happens.
+/// An event of the simulation.
 #[derive(Debug)]
 pub enum Event {
     MembersTick(u64),
@@ -32,11 +33,11 @@ pub enum Event {
     Resume(u64),
     /// The watcher of the process may ask again.
     Follow(u64),
-    /// The thread that writes the disk of the process takes a step.
+    /// The disk writer thread of the process takes a step.
     Disk(u64),
     /// The operator asks for some backups.
     Export,
-    /// The books look whether the cluster is calm.
+    /// Checks whether the cluster is quiescent.
     Look,
     Arrive(Arrival),
     Dialled {
@@ -64,7 +65,7 @@ pub enum Event {
         process: u64,
         item: ToMembers,
     },
-    /// The server gets to its oldest request.
+    /// The actor handles its oldest request.
     Run {
         process: u64,
         key: Key,
@@ -75,7 +76,7 @@ pub enum Event {
         process: u64,
         part: usize,
     },
-    /// A witness tells that a life is over.
+    /// A death notice: a witness reports that an incarnation has ended.
     Obituary {
         process: u64,
         of: NodeId,
@@ -100,7 +101,7 @@ pub enum Mend {
     Cuts(Vec<(Place, Place)>),
     Boot(Place),
     Forget(NodeName),
-    /// The operator forgets a node that may run, without its folder.
+    /// The operator forgets a node that may be running, but has lost its store.
     ForgetFolder(NodeName),
     AcceptLoss(u64),
     Calm,
@@ -125,33 +126,36 @@ pub struct Cluster {
     pub(super) sequence: u64,
     pub(super) events: BTreeMap<(u64, u64), Event>,
     pub dice: Dice,
-    /// Who goes to rest.
+    /// A second RNG, for passivations and other choices that must not disturb the first.
     pub(super) naps: Dice,
     pub plan: Plan,
     pub network: Network,
     pub processes: BTreeMap<u64, Process>,
     pub(super) next_process: u64,
-    /// The last life at each place.
+    /// The last incarnation at each place.
     pub lives: BTreeMap<Place, u64>,
-    /// What the nodes wrote down there.
+    /// The membership record at each place.
     pub files: BTreeMap<Place, Memory>,
-    /// The folders there.
+    /// The store at each place.
     pub disks: BTreeMap<Place, Disk>,
-    /// Whether a folder was lost, swapped or full, or an operator or an operator's option may have given something up.
+    /// Whether a store was lost, swapped or full, or an operator or an operator's option may have
+    /// given up data.
     pub is_harmed: bool,
-    /// Whether a node has started with a store that is marked as late. It has lost more than its last second, so a report is right.
+    /// Whether a node has started with a store that is marked as late. It has lost more than its
+    /// last second, so a loss report is correct.
     pub has_stalled: bool,
     /// For how many records the node at a place has memory, if that is limited.
     pub budgets: BTreeMap<Place, usize>,
-    /// Whether all nodes are there, and wait for a store that its node has replaced before a base. An operator must end that wait, and
-    /// the previous store must see to it that nothing is lost.
+    /// Whether all nodes are present, and wait for a store that its node has replaced before a
+    /// base. An operator must end that wait, and the previous store must ensure that nothing is
+    /// lost.
     pub misses_replaced_store: bool,
-    /// Places that answer nothing at all, not even that nobody listens.
+    /// Places that do not respond at all, not even by refusing a connection.
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
     pub faults: Faults,
     pub books: Invariants,
-    /// Since when nothing has disturbed the cluster.
+    /// Since when the cluster is quiescent.
     pub calm_since: Option<u64>,
     pub trace: Option<Vec<String>>,
     pub counts: BTreeMap<&'static str, u64>,
@@ -161,7 +165,7 @@ impl Cluster {
     pub fn new(seed: u64, planted: Planted, traced: bool) -> Self {
         let mut dice = Dice::new(seed);
         let mut plan = Plan::new(&mut dice, planted);
-        // From dice of their own, so that these choices leave the rest of the plan as it is.
+        // From a separate RNG, so that these choices do not change the remainder of the plan.
         let mut naps = Dice::new(seed ^ 0x7e570f);
         plan.rests = naps.pick(&RESTS).unwrap_or_default();
         plan.casts = if naps.percent(30) { 30 } else { 0 };
@@ -177,7 +181,8 @@ impl Cluster {
         }
         if seed % 8 == 7 {
             plan.on_possible_loss = OnPossibleLoss::Refuse;
-            // Without them, a cluster that begins after the loss of all nodes cannot know of the one before.
+            // Without the membership records, a cluster that bootstraps after the loss of all nodes
+            // cannot know of its predecessor.
             plan.keeps_files = true;
         }
         if seed % 8 == 1 {
@@ -215,7 +220,7 @@ impl Cluster {
         }
     }
 
-    /// The time since 1970.
+    /// The Unix time in milliseconds.
     pub fn wall_clock_ms(&self) -> u64 {
         BEGIN_MS + self.now
     }
@@ -226,7 +231,7 @@ impl Cluster {
         }
     }
 
-    /// Notes what the adversary does. It ends a calm time.
+    /// Traces a fault. It ends a quiescent period.
     pub fn note_fault(&mut self, what: impl FnOnce() -> String) {
         self.disturb();
         self.note(|| format!("!!!! {}", what()));
@@ -241,7 +246,7 @@ impl Cluster {
         self.events.insert((self.now + delay, self.sequence), event);
     }
 
-    /// Lets time pass until then, or until something is wrong.
+    /// Runs events until that time, or until an invariant is violated.
     pub fn run_until(&mut self, time: u64) {
         while self.books.violations.is_empty()
             && let Some(entry) = self.events.first_entry()
@@ -335,7 +340,7 @@ impl Cluster {
             Event::Depart(p) => {
                 self.close_disk(p);
                 self.processes.remove(&p);
-                // What it said last arrives before the end of its connections.
+                // The last messages of the process arrive before its connections close.
                 for link in self.network.of(p) {
                     self.after(500, Event::Close(link));
                 }

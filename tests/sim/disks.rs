@@ -1,5 +1,6 @@
-//! The disks of the nodes, and what plays the thread that writes them. A disk lags, may be full, and loses the end that it has not synced.
-//! A store that is replaced stays as a previous store until a durable note supersedes it.
+//! The simulated disks of the nodes, and their writer threads. A disk lags, may be full, and loses
+//! the tail that was not fsynced. A replaced store stays as a previous store until a durable
+//! manifest supersedes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,10 +13,10 @@ use super::calls::part_of;
 use super::cluster::{Cluster, Event};
 use super::network::Place;
 
-/// With so many entries, a log is rewritten.
+/// A log with this many entries is compacted.
 const REWRITE_AT: usize = 60;
 
-/// What a disk has, in the order of writing.
+/// An entry of a disk's log.
 #[derive(Clone, Debug)]
 enum Entry {
     Record(Key, Epoch, u64, Vec<u8>),
@@ -23,20 +24,21 @@ enum Entry {
     Note(Note),
 }
 
-/// The folder at one place.
+/// The store at one place.
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub id: FolderId,
     log: Vec<Entry>,
-    /// How many entries survive a power cut.
+    /// How many entries survive a power loss.
     synced: usize,
-    /// The logs of the previous stores that have records. No node reads those that were set aside, so they are dropped here.
+    /// The logs of the previous stores that have records. No node reads stores that were set aside,
+    /// so those are dropped here.
     previous: Vec<Vec<Entry>>,
     pub is_full: bool,
     has_refused: bool,
-    /// How long a step of the writer takes at most.
+    /// The longest duration of a step of the writer.
     pub lag: u64,
-    /// The life whose cut was synced last, and when that cut began.
+    /// The incarnation whose checkpoint was fsynced last, and when that checkpoint began.
     pub complete: (u64, u64),
 }
 
@@ -54,25 +56,25 @@ impl Disk {
         }
     }
 
-    /// Loses some of the entries that are not synced.
+    /// Loses some of the entries that are not fsynced.
     pub fn cut_power(&mut self, dice: u64) {
         let unsynced = (self.log.len() - self.synced) as u64;
         self.log
             .truncate(self.synced + (dice % (unsynced + 1)) as usize);
     }
 
-    /// What a process finds that opens the folder.
+    /// Opens the store, and returns what a process finds in it.
     pub fn open(&mut self) -> Folder {
         self.synced = self.log.len();
         Folder::new(self.id, self.found())
     }
 
-    /// The last note that is synced.
+    /// The last manifest that is fsynced.
     pub fn note(&self) -> Option<&Note> {
         last_note(&self.log[..self.synced])
     }
 
-    /// Begins a new store with that note.
+    /// Begins a new store with that manifest.
     fn replace(&mut self, note: Note, sets_aside: bool) {
         let old = std::mem::replace(&mut self.log, vec![Entry::Note(note)]);
         if old.iter().any(|it| matches!(it, Entry::Record(..))) {
@@ -114,7 +116,7 @@ fn last_note(log: &[Entry]) -> Option<&Note> {
     })
 }
 
-/// The records of a log, for each part.
+/// The records of a log, for each shard.
 fn stocks(log: &[Entry]) -> Vec<Stock> {
     let mut stocks = vec![Stock::default(); PARTS];
     for entry in log {
@@ -127,7 +129,7 @@ fn stocks(log: &[Entry]) -> Vec<Stock> {
     stocks
 }
 
-/// A batch. One record fills it, so that a part often needs several.
+/// A batch. One record fills it, so that a shard often needs several.
 struct Batch(Vec<Entry>);
 
 impl Records for Batch {
@@ -151,37 +153,37 @@ pub struct Writer {
     orders: VecDeque<Effect>,
     cutting: Option<Cutting>,
     last_cut: Option<Cut>,
-    /// The note of the new store, and whether the old records are set aside.
+    /// The manifest of the new store, and whether the old records are set aside.
     to_clear: Option<(Note, bool)>,
-    /// The rewrite, and its first entry.
+    /// The compaction in progress, and its first entry.
     rewrite: Option<(Rewrite, usize)>,
     has_records: bool,
     stocks: Vec<Stock>,
-    /// The same for each previous store.
+    /// The recovered records of each previous store.
     previous: Vec<Vec<Stock>>,
     is_busy: bool,
 }
 
 impl Writer {
-    /// Whether a cut is under way.
+    /// Whether a checkpoint is in progress.
     pub fn is_cutting(&self) -> bool {
         self.cutting.is_some()
     }
 }
 
-/// A cut that is under way.
+/// A checkpoint in progress.
 #[derive(Debug)]
 struct Cutting {
     cut: Cut,
     began: u64,
-    /// The parts that have begun it, and how each has ended it.
+    /// The shards that have begun the checkpoint, and the outcome of each that has finished.
     parts: BTreeMap<usize, Option<CutEnd>>,
-    /// Whether the note is written, and only the sync is left.
+    /// Whether the manifest is written, and only the fsync is left.
     is_noted: bool,
 }
 
 impl Cluster {
-    /// Carries out an effect of the rules of the disks.
+    /// Executes an effect of the durability protocol.
     pub(super) fn interpret_disks(&mut self, p: u64, effect: Effect) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -190,7 +192,7 @@ impl Cluster {
             Effect::Read | Effect::Clear { .. } | Effect::Cut(_) => {
                 process.writer.orders.push_back(effect);
                 if !std::mem::replace(&mut process.writer.is_busy, true) {
-                    // What the membership has told the parts before arrives first.
+                    // The inputs that the membership gave the shards earlier arrive first.
                     self.pass(p, Event::Disk(p));
                 }
             }
@@ -256,7 +258,7 @@ impl Cluster {
         self.after(delay, Event::Disk(p));
     }
 
-    /// Writes the last cut of a process that leaves.
+    /// Writes the last checkpoint of a leaving process.
     pub(super) fn close_disk(&mut self, p: u64) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -314,7 +316,7 @@ impl Cluster {
         None
     }
 
-    /// Lets one part fill one batch, or writes the note, or syncs.
+    /// Lets one shard fill one batch, or writes the manifest, or fsyncs.
     fn go_on_cutting(&mut self, p: u64, place: Place) -> Option<Input> {
         let (process, disk) = (self.processes.get_mut(&p)?, self.disks.get_mut(&place)?);
         let writer = &mut process.writer;

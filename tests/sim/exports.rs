@@ -1,4 +1,5 @@
-//! An operator who exports. In some runs, he asks any node for the backups of a part from time to time, whatever goes on in the cluster.
+//! Simulated exports. In some runs, an operator periodically asks a random node for the backups of
+//! a shard, whatever happens in the cluster.
 
 use statekeeper::protocol::PARTS;
 use statekeeper::protocol::engine::{Page, Selection};
@@ -9,11 +10,11 @@ use super::calls::{key, part_of};
 use super::cluster::{Cluster, Event};
 use super::server::log_in;
 
-/// The time between two questions.
+/// The interval between two exports.
 const EVERY_MS: u64 = 150;
 
 impl Cluster {
-    /// Asks for one range, which has all keys of its part.
+    /// Exports one range, which has all keys of its shard.
     pub(super) fn export(&mut self) {
         if self.clients.stopped {
             return;
@@ -44,7 +45,7 @@ impl Cluster {
         );
     }
 
-    /// Judges a page, if it has backups.
+    /// Checks a page, if it has backups.
     pub(super) fn exported(&mut self, token: u64, page: &Page) {
         let Some(backups) = &page.backups else {
             return;

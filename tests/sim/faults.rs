@@ -1,4 +1,5 @@
-//! The adversary: what goes wrong, and when it ends.
+//! Fault injection: crashes, partitions, pauses, slow networks, joins and leaves, and when each
+//! ends.
 
 use statekeeper::protocol::members::Status;
 use statekeeper::protocol::types::NodeId;
@@ -7,11 +8,11 @@ use super::cluster::{Cluster, Event, Mend};
 use super::network::{Payload, Place};
 use super::process::{Leaving, Process};
 
-/// At most so many nodes run at once, at so many places.
+/// The most nodes that run at once. They run at `PLACES` places.
 const NODES_MAX: usize = 7;
 pub(super) const PLACES: usize = 9;
 
-/// What the adversary remembers.
+/// The state of the fault injector.
 #[derive(Debug, Default)]
 pub struct Faults {
     pub stopped: bool,
@@ -20,7 +21,7 @@ pub struct Faults {
 }
 
 impl Cluster {
-    /// Something goes wrong.
+    /// Injects a random fault.
     pub fn fault(&mut self) {
         if self.faults.stopped {
             return;
@@ -60,7 +61,7 @@ impl Cluster {
         }
     }
 
-    /// Whether all nodes that run and belong together have completed the same barrier.
+    /// Whether all members of the latest view run, and have completed its barrier.
     fn is_synced(&self) -> bool {
         let Some(view) = self.latest().map(|p| p.members.view()) else {
             return true;
@@ -77,14 +78,14 @@ impl Cluster {
         let Some(view) = self.latest().map(|p| p.members.view()) else {
             return (Vec::new(), 0);
         };
-        // Who was admitted and has not heard of it knows nothing yet.
+        // A node that was admitted but has not learned of it holds no data yet.
         let is_in =
             |p: &&Process| p.members.view().cluster == view.cluster && view.contains(p.id());
         let running = self.processes.values().filter(is_in);
         (running.map(|p| p.number).collect(), view.members.len())
     }
 
-    /// A process whose death the others can survive, with its next life or without it.
+    /// A process whose death the others can survive, with or without its next incarnation.
     fn victim(&mut self) -> Option<u64> {
         let (running, members) = self.members_running();
         let stays = |p: &u64| {
@@ -93,7 +94,7 @@ impl Cluster {
                 .is_some_and(|process| process.leaving == Leaving::No && process.doom.is_none())
         };
         let staying = running.iter().filter(|p| stays(p)).count();
-        // At times more than a majority goes at once, and those that are left wait for the others.
+        // Sometimes the majority is lost at once, and the survivors wait for the others.
         let reckless = !self.plan.gentle && self.dice.percent(4);
         if staying * 2 < members + 2 && !reckless {
             return None;
@@ -101,14 +102,14 @@ impl Cluster {
         self.dice.pick(&running)
     }
 
-    /// A process ends now.
+    /// Crashes a process now.
     fn crash(&mut self) {
         if let Some(p) = self.victim() {
             self.strike(p);
         }
     }
 
-    /// All processes of a machine end now, if the others are a majority.
+    /// Crashes all processes of a machine now, if the others are a majority.
     fn lose_machine(&mut self) {
         let Some(victim) = self.victim() else {
             return;
@@ -124,7 +125,7 @@ impl Cluster {
         }
     }
 
-    /// A process ends in the middle of what it does, a few steps from now.
+    /// Crashes a process in the middle of its work, a few steps from now.
     fn crash_midway(&mut self) {
         let (victim, steps) = (self.victim(), self.dice.between(0, 60) as u32);
         if let Some(process) = victim.and_then(|p| self.processes.get_mut(&p)) {
@@ -132,7 +133,7 @@ impl Cluster {
         }
     }
 
-    /// Before a process does one more thing: whether it ends instead.
+    /// Called before each action of a process. Returns whether the process crashes instead.
     pub(super) fn dies_first(&mut self, p: u64) -> bool {
         let Some(Process {
             doom: Some(steps), ..
@@ -149,7 +150,8 @@ impl Cluster {
         true
     }
 
-    /// A process dies, and what follows from it: witnesses tell, the operator acts, a new life begins.
+    /// Kills a process, and schedules the consequences: death notices, the operator's action, and a
+    /// new incarnation.
     fn strike(&mut self, p: u64) {
         let members = self.latest().map_or(0, |p| p.members.view().members.len());
         let Some(process) = self.processes.get(&p) else {
@@ -164,7 +166,7 @@ impl Cluster {
             self.announce(&id);
         }
         if self.dice.percent(10) && members > 2 {
-            // Its machine is gone for good: the operator says so.
+            // The machine is gone for good, and the operator forgets the node.
             let delay = self.dice.between(2_500, 6_000);
             self.after(delay, Event::Mend(Mend::Forget(id.name.clone())));
             self.after(delay + 10_000, Event::Mend(Mend::Boot(place)));
@@ -174,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// Some of the others learn that a life is over, at once or much later.
+    /// Some of the other nodes get a death notice, at once or much later.
     fn announce(&mut self, id: &NodeId) {
         self.count("deaths witnessed");
         let others: Vec<u64> = self.processes.keys().copied().collect();
@@ -188,7 +190,7 @@ impl Cluster {
         }
     }
 
-    /// One node is cut off, and all others start again meanwhile.
+    /// One node is partitioned, and all others restart meanwhile.
     fn disaster(&mut self) {
         let places = self.places();
         let Some(survivor) = self.dice.pick(&places) else {
@@ -234,7 +236,7 @@ impl Cluster {
         self.after(delay, Event::Mend(Mend::Cuts(pairs)));
     }
 
-    /// Some nodes are cut off from the others.
+    /// Partitions some nodes from the others.
     fn isolate(&mut self) {
         let places = self.places();
         let (some, others): (Vec<Place>, Vec<Place>) = {
@@ -244,7 +246,7 @@ impl Cluster {
                 .into_iter()
                 .partition(|p| Some(*p) == one || !few && p % 2 == 0)
         };
-        // Both ways, or only from or only to those.
+        // In both directions, or in only one (an asymmetric partition).
         let ways = self.dice.pick(&[3, 3, 1, 2]).unwrap_or(3);
         let between = |a: &Place, b: &Place| [(*a, *b), (*b, *a)];
         let pairs = some
@@ -257,7 +259,7 @@ impl Cluster {
         self.cut(pairs);
     }
 
-    /// Two nodes do not reach each other any more, or one of them the other.
+    /// Partitions two nodes from each other, in both directions or in one.
     fn cut_pair(&mut self) {
         let places = self.places();
         let (Some(a), Some(b)) = (self.dice.pick(&places), self.dice.pick(&places)) else {
@@ -273,7 +275,8 @@ impl Cluster {
         }
     }
 
-    /// A process does not run for a while. Its clock does: afterwards it has jumped ahead, and what arrived meanwhile is read.
+    /// Pauses a process for a while. Its clock keeps running, so afterwards it has jumped ahead,
+    /// and the process reads what arrived meanwhile.
     fn pause(&mut self) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
         let (Some(p), time) = (self.dice.pick(&running), self.dice.between(100, 5_000)) else {
@@ -288,7 +291,7 @@ impl Cluster {
         }
     }
 
-    /// What one actor of a node says to another one takes long.
+    /// Delays the messages between the components of one node.
     fn slow_node(&mut self) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
         let (Some(p), latency) = (self.dice.pick(&running), self.dice.between(10, 300)) else {
@@ -335,8 +338,8 @@ impl Cluster {
     }
 
     pub(super) fn someone_comes(&mut self) {
-        // Where no file outlives its process, everybody has to be on the list.
-        // Where a number of nodes begins a cluster, there are never more.
+        // If the membership record does not outlive its process, every node has to be on the seed
+        // list. If a cluster bootstraps by number, there are never more nodes than that.
         if self.processes.len() >= NODES_MAX || !self.plan.keeps_files || self.plan.by_number {
             return;
         }
@@ -379,7 +382,7 @@ impl Cluster {
                     self.forget(&name);
                 }
             }
-            // With all folders, the nodes need no operator.
+            // With all stores present, the nodes need no operator.
             Mend::AcceptLoss(p) if self.plan.has_disks && !self.may_need_operator() => {
                 self.processes
                     .entry(p)

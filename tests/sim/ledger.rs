@@ -1,5 +1,6 @@
-//! What all runs with disks have in common: the clients, and the end. Each key has one client, which changes it and reads it in turns.
-//! The clients tell the books what was acknowledged, and when that has reached the disks.
+//! What all runs with disks share: the clients and the healing phase. Each key has one client,
+//! which alternately changes and reads it. The clients report to the checker what was acknowledged,
+//! and when that has reached the disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +15,13 @@ use super::invariants::Seen;
 use super::network::Place;
 use super::run::{picture, wait};
 
-/// The time between two looks at the clients.
+/// The interval between two steps of the clients.
 const STEP: u64 = 20;
 
-/// How long a client waits for an answer.
+/// The timeout of a client.
 const PATIENCE: u64 = 700;
 
-/// For how long a deletion without an answer may still be carried out.
+/// For how long an unanswered deletion may still be executed.
 const LATE: u64 = 15_000;
 
 /// A cluster with disks, and its clients.
@@ -28,15 +29,15 @@ pub struct Run {
     pub cluster: Cluster,
     pub harms_folders: bool,
     pub swaps_folders: bool,
-    /// An earlier state of each folder, and of each file that is not synced.
+    /// An earlier state of each store, and of each membership record, which is not fsynced.
     pub copies: BTreeMap<Place, Disk>,
     pub files: BTreeMap<Place, Memory>,
-    /// When the disk at a place is well again.
+    /// When the disk fault at a place ends.
     pub mends: Vec<(u64, Place)>,
     clients: Vec<Client>,
-    /// States that clients have read, and that are on their way to the disks.
+    /// States that clients have read, and that have not reached the disks yet.
     unwritten: Vec<Unwritten>,
-    /// When all keys were available last.
+    /// When all keys were last available.
     whole_at: u64,
 }
 
@@ -45,25 +46,26 @@ struct Unwritten {
     answered_at: u64,
     /// The members at that moment.
     members: Vec<(Place, NodeId)>,
-    /// How many changes their disks had when all had the state.
+    /// The change counters of their disks when all had the state.
     changes: Option<Vec<u64>>,
 }
 
 struct Client {
     key: usize,
     doing: Doing,
-    /// The operations that it has read since the last deletion, and those before.
+    /// The operations that the client has read since the last deletion. `deleted` has the earlier
+    /// ones.
     read: BTreeSet<OpId>,
     deleted: BTreeSet<OpId>,
     reads_next: bool,
-    /// When it has asked for the last state that it has read.
+    /// When the client asked for the last state that it has read.
     read_at: u64,
 }
 
 enum Doing {
     Pauses(u64),
     Waits(Asked),
-    /// It waits until that process says that what it has read is on disk.
+    /// The client waits until that process reports that the state it has read is durable.
     MakesSure(u64, Seen),
 }
 
@@ -89,7 +91,8 @@ impl Client {
 }
 
 impl Run {
-    /// Gives the nodes of `cluster` disks, and clients for so many keys. Every second key is deleted from time to time.
+    /// Gives the nodes of `cluster` disks, and clients for this many keys. Every second key is
+    /// deleted from time to time.
     pub fn new(mut cluster: Cluster, keys: usize) -> Self {
         let plan = &mut cluster.plan;
         (plan.has_disks, plan.keeps_files, plan.listed) = (true, true, plan.nodes);
@@ -121,7 +124,8 @@ impl Run {
         Ok(())
     }
 
-    /// Ends all faults, and judges the run. The nodes need an operator only if a store was harmed, or an operator has acted before.
+    /// Ends all faults, and checks the run. The nodes need an operator only if a store was harmed,
+    /// or an operator has acted before.
     pub fn heal(&mut self) -> Result<(), String> {
         let cluster = &mut self.cluster;
         cluster.note_fault(|| "all faults end".to_owned());
@@ -129,7 +133,7 @@ impl Run {
         let disks = cluster.disks.values_mut();
         disks.for_each(|disk| (disk.is_full, disk.lag) = (false, 5));
         cluster.mend_all();
-        // Whoever is paused runs again, and whoever is silent is noticed.
+        // Paused nodes resume, and the failure detector notices silent ones.
         let resumed = cluster.processes.values().map(|it| it.paused_until).max();
         let paused = resumed.unwrap_or(0).saturating_sub(cluster.now);
         self.idle(paused + 4_000, |_| false)?;
@@ -229,7 +233,7 @@ impl Run {
 
     fn go_on(&mut self, at: usize) {
         let cluster = &mut self.cluster;
-        // The last keys are rarely changed, so that old copies of them lie about.
+        // The last keys are rarely changed, so that stale copies of them remain.
         let pause = cluster.now + cluster.dice.between(1, 100 << (at % 8 / 2 * 2));
         let doing = std::mem::replace(&mut self.clients[at].doing, Doing::Pauses(pause));
         self.clients[at].doing = match doing {
@@ -278,7 +282,7 @@ impl Run {
 
     fn look_at(&mut self, at: usize, asked: Asked) -> Option<Doing> {
         let is_free = |client: &Client| !matches!(client.doing, Doing::MakesSure(..));
-        // A node with a budget needs its one wait for the disks itself.
+        // A node with a memory budget needs its single durability wait for itself.
         let may_make_sure = !self.swaps_folders
             && !self.cluster.plan.has_budgets
             && self.clients.iter().all(is_free);
@@ -325,7 +329,7 @@ impl Run {
             return None;
         }
         client.read_at = asked.at;
-        // A deletion of the last second may have been taken back.
+        // A deletion of the last second may have been rolled back.
         client.deleted.retain(|op| !counted.log.contains(op));
         client.read.extend(&counted.log);
         let seen = Seen {
@@ -365,7 +369,7 @@ impl Run {
         })
     }
 
-    /// Tells the books which states have reached their disks.
+    /// Reports to the checker which states have reached their disks.
     fn note_written(&mut self) {
         let (cluster, swaps) = (&mut self.cluster, self.swaps_folders);
         let runs = |id: &NodeId| cluster.processes.values().any(|it| it.id() == id);
@@ -382,8 +386,8 @@ impl Run {
 }
 
 impl Unwritten {
-    /// Whether all disks have the state, but for those that the others have given up. An old copy of a folder is known as such only
-    /// when the others have noted that it had more.
+    /// Whether all disks have the state, except those that the other nodes have given up. An old
+    /// copy of a store is recognised only once the others have recorded that it had more changes.
     fn is_written(&mut self, disks: &BTreeMap<Place, Disk>, swaps_folders: bool) -> bool {
         let members = &self.members;
         let others_say = |id: &NodeId, holds: &dyn Fn(&disks::Seat) -> bool| {

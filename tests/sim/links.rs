@@ -1,4 +1,4 @@
-//! Processes start and end, and so do their connections.
+//! Starts and kills simulated processes, and opens and closes their connections.
 
 use statekeeper::protocol::members::{self, Memory};
 use statekeeper::protocol::part::{Input, TICK_MS};
@@ -11,7 +11,7 @@ use super::network::{End, LinkId, Payload, Place};
 use super::process::Process;
 
 impl Cluster {
-    /// Starts a new life at a place.
+    /// Starts a new incarnation at a place.
     pub fn boot(&mut self, place: Place) -> u64 {
         let before = self.lives.get(&place).copied();
         let life = NodeId::next_incarnation(1, before, self.plan.planted);
@@ -64,13 +64,15 @@ impl Cluster {
         number
     }
 
-    /// Ends a process. The others hear of it unless its whole machine is gone with it.
+    /// Kills a process. Its peers see their connections close, unless its whole machine is gone
+    /// (`silent`).
     pub fn kill(&mut self, p: u64, silent: bool) {
         let Some(process) = self.processes.remove(&p) else {
             return;
         };
         self.books.on_disk.may_miss_changes(self.now);
-        // It may have died just as it began a new life, before that showed.
+        // The process may have died just as it began a new incarnation, before that was recorded
+        // here.
         self.lives.insert(process.place, process.id().incarnation);
         self.note_fault(|| {
             format!(
@@ -90,7 +92,7 @@ impl Cluster {
                 .flatten()
                 .filter(|end| end.process != p)
             {
-                // Behind a cut, and where the machine is gone, nobody hears anything.
+                // Behind a partition, or if the machine is gone, the peer notices nothing.
                 if !silent && self.network.is_open(end.place, process.place) {
                     self.after(
                         2,
@@ -106,7 +108,7 @@ impl Cluster {
         }
     }
 
-    /// A machine that is back resets the connections that it does not know.
+    /// A restarted machine resets the connections that it does not know.
     pub(super) fn reset_links(&mut self, place: Place) {
         let name = format!("n{place}@h");
         let mut stale = Vec::new();
@@ -190,7 +192,7 @@ impl Cluster {
                 continue;
             };
             if let Some(old) = process.links.insert(peer.id.clone(), link) {
-                // What remained of a connection that the other end has lost.
+                // This is a half-open connection, which the other end has lost.
                 self.disturb();
                 self.tell_parts(at, &Input::LinkDown(peer.id.clone()));
                 self.network.close(old);
@@ -213,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a connection; whoever is not cut off hears of it.
+    /// Closes a connection. Both ends notice, but late if they are partitioned.
     pub fn hang_up(&mut self, link: LinkId) {
         let Some([a, b]) = self.network.close(link) else {
             return;
@@ -244,7 +246,7 @@ impl Cluster {
         process.links.remove(&peer);
         self.disturb();
         self.tell_parts(p, &Input::LinkDown(peer.clone()));
-        // Somebody may listen there again.
+        // A new process may be listening there already.
         let refused = refused && !self.processes.values().any(|p| p.id().name == peer.name);
         self.members(p, members::Input::LinkDown { peer, refused });
     }
@@ -275,7 +277,7 @@ impl Cluster {
         }
         if process.paused_until > self.now {
             let until = process.paused_until - self.now;
-            // Read when the process runs again, in the order of arrival.
+            // Read when the process resumes, in the order of arrival.
             self.after(until, Event::Resume(to.process));
             self.faults
                 .held

@@ -1,4 +1,4 @@
-//! The driver of a node's membership: what its machine wants done is done.
+//! The driver of a node's membership: feeds the state machine its inputs, and executes its effects.
 
 use statekeeper::protocol::members::{self, Status};
 use statekeeper::protocol::part::Input;
@@ -8,7 +8,7 @@ use super::cluster::{Cluster, Event, Mend, ToMembers};
 use super::network::{Payload, Place};
 use super::process::{ALL, Barrier, Leaving, Process};
 
-/// Without a lease for that long, a node gives back what waits.
+/// After this long without a lease, a node refuses its pending requests.
 const SUSPENDED_AFTER: u64 = 1_000;
 
 fn place_of(addr: &str) -> Place {
@@ -17,7 +17,8 @@ fn place_of(addr: &str) -> Place {
 }
 
 impl Cluster {
-    /// Plans the next tick of the membership, or brings it forward if the machine asks for a quicker pace.
+    /// Schedules the next tick of the membership, or brings it forward if the state machine asks
+    /// for a shorter interval.
     pub(super) fn pace_members(&mut self, p: u64) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -56,7 +57,7 @@ impl Cluster {
         self.note_sync(p);
     }
 
-    /// Notes the members that have handed over and left, by what a peer says.
+    /// Records the members that have handed over and left, according to a peer's message.
     pub(super) fn note_leavers(&mut self, p: u64, from: &NodeId, msg: &members::Msg) {
         let left = match msg {
             members::Msg::Farewell {
@@ -110,7 +111,8 @@ impl Cluster {
         match effect {
             members::Effect::Send { to, msg } => self.send(p, &to, Payload::Control(msg)),
             members::Effect::Install(view) => {
-                // Here a link ends at once when it is hung up, which may have made this node install a later view.
+                // In the simulation a link ends as soon as it is hung up, which may have made this
+                // node install a later view.
                 if *process.members.view() == view {
                     process.barrier = Barrier {
                         epoch: view.epoch,
@@ -135,7 +137,8 @@ impl Cluster {
                     let view = p.members.view();
                     (view.cluster, view.epoch, p.id())
                 });
-                // A view that waits answers nobody, and the disks do not know of it. So a later one may have a lower epoch.
+                // A view that awaits recovery answers no client, and is not recorded on disk. So a
+                // later view may have a lower epoch.
                 if !view.waits() {
                     self.books.installed(&id, &view, leased);
                 }
@@ -159,7 +162,7 @@ impl Cluster {
                     // No store of the former cluster is left, so the new one has no open loss to report.
                     let on_disk = &mut self.books.on_disk;
                     (on_disk.told_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
-                    // One that the others voted out has nothing that they had not.
+                    // A node that the others voted out has no data that they lacked.
                     let latest = self.books.latest(before);
                     let knows = |other: &&Process| {
                         let view = other.members.view();
@@ -175,7 +178,7 @@ impl Cluster {
                     self.count("clusters lost");
                     self.books.founded(line);
                     self.books.losses.given_up();
-                    // It says that it begins empty.
+                    // The node reports that it starts empty.
                     self.books.losses.is_told = true;
                 }
             }
@@ -246,7 +249,8 @@ impl Cluster {
                 self.note(|| format!("{id}: possible loss in {epoch}: {nodes:?}"));
                 self.count("possible losses told");
                 let view = self.processes[&p].members.view().clone();
-                // See `Install`: what was witnessed since says nothing of the view that it is told of.
+                // See `Install`: what the node witnessed in later views says nothing about the view
+                // of this report.
                 self.books.on_disk.told_at = Some(self.now);
                 if view.epoch == epoch && !self.plan.has_disks {
                     self.books.tells_loss(&id, &view, &nodes);
@@ -315,7 +319,7 @@ impl Cluster {
         }
     }
 
-    /// Tells the books if a sync has completed, as nobody in the cluster could know.
+    /// Reports to the checker if a sync has completed, which no node could know.
     pub(super) fn note_sync(&mut self, p: u64) {
         let Some(process) = self.processes.get(&p) else {
             return;

@@ -1,5 +1,6 @@
-//! One run in which the members have no memory for the copies of a lost one. A newcomer or the lost node is admitted before the barrier,
-//! and further members are lost. A budget counts records, and the nodes hear late of each other's memory.
+//! A run in which the members have no memory for the copies of a lost one. A newcomer or the lost
+//! node is admitted before the barrier, and further members are lost. A budget counts records, and
+//! the nodes learn of each other's memory late.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::Room;
@@ -20,16 +21,16 @@ const KEYS: usize = 16;
 /// The longest time from the start of a node to its admission.
 const ADMISSION_MAX: u64 = 12_000;
 
-/// The memory pressure, as the driver of one process knows it.
+/// The memory pressure, as seen by the driver of one process.
 #[derive(Debug, Default)]
 pub struct Pressure {
-    /// The members that refuse copies, as far as it has heard.
+    /// The members that are known to refuse copies.
     refusing: Vec<NodeId>,
-    /// The epoch in which it has begun to wait for the disks, to drop surplus records.
+    /// The epoch in which the driver began to wait for the disks, to drop surplus records.
     awaits_disks: Option<Epoch>,
 }
 
-/// One run without disks. In every third one, all faults happen as well.
+/// One run without disks. In every third one, all other faults are injected as well.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = new_cluster(seed, planted, traced);
     let end = play(&mut cluster, seed.is_multiple_of(3));
@@ -90,7 +91,7 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
     run::heal(cluster)
 }
 
-/// If the nodes that were there from the start report the latest loss, the newcomers must do so as well.
+/// If the original nodes report the latest loss, the newcomers must report it too.
 fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
     cluster.books.losses.tellers.clear();
     let is_evicted = |cluster: &mut Cluster| {
@@ -155,7 +156,7 @@ impl Process {
 }
 
 impl Cluster {
-    /// Leaves most nodes memory for hardly more than they have.
+    /// Limits the memory of most nodes to barely more than they use.
     fn fill_up(&mut self) {
         self.note_fault(|| "the memory is full".to_owned());
         for process in self.processes.values() {
@@ -164,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// Kills a node, which starts again when the faults end at the latest. Returns its place.
+    /// Kills a node, which restarts at the latest when the faults end. Returns its place.
     fn lose_one(&mut self) -> Option<Place> {
         let running = Vec::from_iter(self.processes.keys().copied());
         let p = self.dice.pick(&running)?;
@@ -179,7 +180,8 @@ impl Cluster {
         Some(place)
     }
 
-    /// Starts the node at the place `lost`, or one with a new name, at times with too little memory. Returns its place.
+    /// Starts the node at the place `lost`, or one with a new name, sometimes with too little
+    /// memory. Returns its place.
     fn replace(&mut self, lost: Place) -> Place {
         let new = (0..).find(|place| !self.lives.contains_key(place));
         let place = new.filter(|_| self.dice.percent(60)).unwrap_or(lost);
@@ -190,7 +192,7 @@ impl Cluster {
         place
     }
 
-    /// Whether the node at that place is a member, and all members run and know that.
+    /// Whether the node at that place is a member, and all members run and have that view.
     fn has_admitted(&self, place: Place) -> bool {
         let Some(view) = self.at(place).map(|it| it.members.view()) else {
             return false;
@@ -212,7 +214,7 @@ impl Cluster {
         is_early
     }
 
-    /// Does at a tick what a node does with a sample of its memory.
+    /// Simulates, at each tick, what a node does with a sample of its memory.
     pub(super) fn sample_memory(&mut self, p: u64) {
         if !self.plan.has_budgets || !self.processes.contains_key(&p) {
             return;

@@ -1,19 +1,28 @@
-//! Whole clusters in one process and in virtual time: the real `Members` and `Part` machines, with a driver,
-//! a network, clients and an adversary around them that derive everything from one number.
+//! Deterministic simulation of whole clusters, in one process and in virtual time. The real
+//! `Members` and `Part` state machines run with a driver, a network, clients and fault injection,
+//! which derive everything from one seed.
 //!
 //! ```text
-//!   faults ──crash, cut, pause, leave──▶ ┌──────────── process ────────────┐
-//!   clients ──requests───────────────▶   │ Members ⇄ 4 × Part ⇄ servers    │ ⇄ network ⇄ other processes
-//!   invariants ◀──answers, views─────    └─────────────────────────────────┘
+//!   faults ──crash, partition, pause, leave──▶ ┌────────── process ───────────┐
+//!   clients ──requests───────────────────────▶ │ Members ⇄ 4 × Shard ⇄ actors │ ⇄ network ⇄ peers
+//!   invariants ◀──answers, views────────────── └──────────────────────────────┘
 //! ```
 //!
-//! A run has a safety phase, in which faults happen, and a healing phase, after which every key must be served
-//! from every node. [`runner`] plays many runs, [`run`] one, as its [`plan`] says. [`cluster`] is the event loop,
-//! [`process`] the state of one node, [`membership`], [`parts`] and [`servers`] its driver, [`server`] the handlers, and
-//! [`network`] and [`links`] the connections. [`clients`] and [`watchers`] are the load, [`calls`] what they say, [`faults`] the
-//! adversary, and [`operators`] the humans. [`invariants`] has what must hold, always or in [`calm`] times, and [`trace`] tells
-//! what happened. [`power`] and [`outages`] play the runs in which nodes have [`disks`], and [`ledger`] has their clients. In the runs
-//! of [`moves`] actors move, and in those of [`memory`] the members have no room for the copies of a lost one.
+//! A run has a safety phase, in which faults are injected, and a healing phase, after which every
+//! key must be served from every node.
+//!
+//! - [`runner`] executes many runs, and [`run`] one, according to its [`plan`].
+//! - [`cluster`] is the event loop, and [`process`] the state of one node. [`membership`],
+//!   [`parts`] and [`servers`] are the node's driver, [`server`] the handlers, and [`network`] and
+//!   [`links`] the connections.
+//! - [`clients`] and [`watchers`] are the workload, and [`calls`] its messages. [`faults`] is the
+//!   adversary, and [`operators`] the humans.
+//! - [`invariants`] has what must hold, always or in quiescent periods ([`calm`]). [`trace`]
+//!   reports what happened.
+//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and [`ledger`] has
+//!   their clients.
+//! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no room for
+//!   the copies of a lost one.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 

@@ -1,4 +1,5 @@
-//! One run in which actors move at random, beside all faults. Most runs have casts, timers and watchers, which a move must not lose.
+//! A run in which actors move at random, in addition to all faults. Most runs have casts, timers
+//! and watchers, which a move must not lose.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::part::Input;
@@ -19,7 +20,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 }
 
 impl Cluster {
-    /// Begins some moves, and tries to complete those that are under way.
+    /// Begins some moves, and tries to complete those in progress.
     pub(super) fn move_actors(&mut self, p: u64, part: usize) {
         let Some(process) = self.processes.get(&p).filter(|_| self.plan.moves > 0) else {
             return;

@@ -1,9 +1,10 @@
-//! Connections between processes. As a rule a connection is ordered and reliable in each of its lanes, until it ends:
-//! then whatever was under way is lost. Behind a cut nothing arrives, neither messages nor the news that it ended.
+//! The simulated network. Normally a connection is ordered and reliable in each of its lanes, until
+//! it closes and loses whatever was in flight. Across a partition nothing arrives, neither messages
+//! nor the notice that the connection has closed.
 //!
-//! In stormy weather single messages get lost, arrive twice, or overtake each other, of the parts and of the
-//! membership alike: the machines promise to stand that, and count on nothing that a connection promises but who sent
-//! a message.
+//! In a lossy network, single messages of both the shards and the membership are lost, duplicated
+//! or reordered. The state machines must tolerate that: they rely on a connection only for the
+//! identity of the sender.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,20 +15,20 @@ use statekeeper::protocol::types::{ClusterId, Key, NodeId};
 
 use crate::support::dice::Dice;
 
-/// Where a process can be: an address.
+/// The address of a process.
 pub type Place = usize;
 
-/// Numbers connections.
+/// Identifies a connection.
 pub type LinkId = u64;
 
-/// What travels.
+/// The content of a network message.
 #[derive(Clone, Debug)]
 pub enum Payload {
     Control(members::Msg),
     Frame(Frame),
 }
 
-/// What a part sends to the same part of another node.
+/// What a shard sends to the same shard on another node.
 #[derive(Clone, Debug)]
 pub struct Frame {
     pub part: usize,
@@ -46,7 +47,7 @@ impl Payload {
     }
 }
 
-/// The messages of a frame. Few of them fill it, so that a part often needs several.
+/// The messages of a frame. A few fill it, so that a shard often needs several frames.
 #[derive(Clone, Debug, Default)]
 pub struct Page(pub Vec<Msg>);
 
@@ -100,15 +101,15 @@ impl Page {
     }
 }
 
-/// What happens to single messages.
+/// The network conditions: delay, loss, duplication and reordering of single messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Weather {
     /// The longest delay of a message, in milliseconds.
     pub delay_max: u64,
-    /// How many of a thousand messages get lost, and how many arrive twice.
+    /// How many of a thousand messages are lost, and how many are duplicated.
     lost: u64,
     doubled: u64,
-    /// Whether messages overtake each other.
+    /// Whether messages are reordered.
     reordered: bool,
 }
 
@@ -134,7 +135,7 @@ impl Weather {
 #[derive(Clone, Debug)]
 pub struct End {
     pub place: Place,
-    /// The process, by its number; another one may listen at the same place later.
+    /// The number of the process. Another one may listen at the same place later.
     pub process: u64,
     pub id: NodeId,
 }
@@ -144,7 +145,7 @@ struct Link {
     ends: [End; 2],
     /// By receiving end and lane: when the last message arrives.
     last: BTreeMap<(usize, usize), u64>,
-    /// By receiving end: arrived at a cut, in order.
+    /// By receiving end: the messages held up by a partition, in order.
     stalled: [VecDeque<Payload>; 2],
 }
 
@@ -162,10 +163,10 @@ pub struct Arrival {
 pub struct Network {
     links: BTreeMap<LinkId, Link>,
     next: LinkId,
-    /// From where nothing reaches where.
+    /// The directed pairs of places that are partitioned.
     cuts: BTreeSet<(Place, Place)>,
     pub weather: Weather,
-    /// When the last message arrives that was sent so far, twins aside.
+    /// When the last message sent so far arrives, not counting duplicates.
     busy_until: u64,
 }
 
@@ -193,14 +194,14 @@ impl Network {
         self.cuts.is_empty()
     }
 
-    /// Whether each message arrives at once, and no slow one is ahead of it.
+    /// Whether each message arrives promptly, with no slow one ahead of it.
     pub fn is_calm(&self, now: u64) -> bool {
         self.is_whole()
             && self.weather == Weather::CALM
             && self.busy_until <= now + Weather::CALM.delay_max
     }
 
-    /// Whether a connection has not ended.
+    /// Whether a connection is still open.
     pub fn has(&self, link: LinkId) -> bool {
         self.links.contains_key(&link)
     }
@@ -209,7 +210,7 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
-    /// Ends the cut; returns what was held up by it, to arrive now.
+    /// Heals a partition. Returns the messages that it held up, which arrive now.
     pub fn heal(&mut self, from: Place, to: Place) -> Vec<Arrival> {
         self.cuts.remove(&(from, to));
         let mut freed = Vec::new();
@@ -247,7 +248,7 @@ impl Network {
         id
     }
 
-    /// Ends a connection; returns its ends, if it was there.
+    /// Closes a connection. Returns its ends, if it was open.
     pub fn close(&mut self, id: LinkId) -> Option<[End; 2]> {
         self.links.remove(&id).map(|link| link.ends)
     }
@@ -266,7 +267,7 @@ impl Network {
         self.links.keys().copied().collect()
     }
 
-    /// Whether two processes are connected.
+    /// The connection between two processes, if there is one.
     pub fn joins(&self, a: u64, b: u64) -> Option<LinkId> {
         let both = |link: &Link| {
             let [x, y] = &link.ends;
@@ -278,7 +279,8 @@ impl Network {
             .map(|(id, _)| *id)
     }
 
-    /// When a message of that process arrives, each time that it does; never if the connection has ended.
+    /// Sends a message of that process. Returns the arrival of the message and of its duplicate, if
+    /// any. Nothing arrives if the connection is closed.
     pub fn send(
         &mut self,
         now: u64,
@@ -317,7 +319,8 @@ impl Network {
         [Some((at, arrival(payload))), twin]
     }
 
-    /// A message reaches its end: who gets it from whom; none if it is lost or held up.
+    /// A message reaches its end. Returns receiver, sender and payload, or None if it is lost or
+    /// held up.
     pub fn arrive(&mut self, arrival: Arrival) -> Option<(End, NodeId, Payload)> {
         let Arrival { link, end, payload } = arrival;
         let link = self.links.get_mut(&link)?;

@@ -1,4 +1,5 @@
-//! What operators do: join nodes, let them leave, forget the lost, and what the worst case needs.
+//! What simulated operators do: let nodes leave, forget lost ones, accept losses, and end all
+//! faults.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -12,12 +13,12 @@ use super::network::Weather;
 use super::process::{ALL, Leaving, Process};
 
 impl Cluster {
-    /// The line of views that the cluster began with; everybody else's is given up for it.
+    /// The id of the current cluster. Every other node gives up its own cluster for it.
     pub fn line(&self) -> Option<ClusterId> {
         self.books.line
     }
 
-    /// The process that knows the latest view of the line.
+    /// The process that has the latest view of the current cluster.
     pub fn latest(&self) -> Option<&Process> {
         let of_line = self
             .processes
@@ -65,12 +66,13 @@ impl Cluster {
         self.members(p, members::Input::AcceptLoss { token: 2 });
     }
 
-    /// Whether the stores may lack something. If not, the nodes must heal without an operator, and report no loss afterwards.
+    /// Whether the stores may lack data. If not, the nodes must heal without an operator, and
+    /// report no loss afterwards.
     pub fn may_need_operator(&self) -> bool {
         self.is_harmed || self.has_stalled || self.misses_replaced_store
     }
 
-    /// What an operator does who sees that nodes wait for others: those that will not come back are forgotten.
+    /// Forgets the awaited nodes that will not come back, as an operator would.
     pub fn forget_the_gone(&mut self) {
         let waits = self
             .processes
@@ -84,14 +86,14 @@ impl Cluster {
         }
     }
 
-    /// The same for nodes that run: their folders will not come back.
+    /// Also forgets awaited nodes that run, since their stores will not come back.
     pub fn forget_the_awaited(&mut self) {
         let waits = self.processes.values().flat_map(|p| p.members.waits());
         let names: BTreeSet<NodeName> = waits.map(|(name, _)| name).collect();
         names.iter().for_each(|name| self.forget(name));
     }
 
-    /// Ends all faults at once: nodes that are down start again.
+    /// Ends all faults at once. Nodes that are down restart.
     pub fn mend_all(&mut self) {
         self.faults.stopped = true;
         let all = take(&mut self.events).into_iter();

@@ -1,5 +1,6 @@
-//! One run in which more nodes are away than the backups cover, although no store is harmed. They are killed, paused or cut off, also in
-//! the middle of a join or a leave. They return one by one, and more goes wrong meanwhile.
+//! A run in which more nodes are away than the backups cover, although no store is harmed. They are
+//! killed, paused or partitioned, also in the middle of a join or a leave. They return one by one,
+//! with further faults meanwhile.
 
 mod scenes;
 
@@ -16,7 +17,7 @@ use super::run::{Counts, Failure, judged, picture};
 /// How many keys there are.
 const KEYS: usize = 12;
 
-/// The time for which the nodes wait for one store in most runs, in place of a minute.
+/// The timeout for a single missing store in most runs, in place of a minute.
 const SHORT_MINUTE: Millis = Millis(5_000);
 
 /// One run.
@@ -49,9 +50,9 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 
 struct Outages {
     run: Run,
-    /// Whether an operator gives up the missing stores at times.
+    /// Whether an operator sometimes gives up the missing stores.
     has_operator: bool,
-    /// When the node at a place is back.
+    /// When the node at a place returns.
     returns: Vec<(u64, Place)>,
 }
 
@@ -72,7 +73,7 @@ impl Outages {
         self.accept_late()
     }
 
-    /// Too many nodes go, and come back.
+    /// Too many nodes go away, and return.
     fn outage(&mut self) -> Result<(), String> {
         if self.run.cluster.dice.percent(50) {
             self.change_members();
@@ -113,7 +114,8 @@ impl Outages {
         Ok(())
     }
 
-    /// Too many nodes of a calm cluster die, and all but one come back. After their minute, the others serve all keys without an operator.
+    /// Too many nodes of a quiescent cluster die, and all but one return. After the store timeout,
+    /// they serve all keys without an operator.
     fn lose_one_for_good(&mut self) -> Result<(), String> {
         let is_durable = |cluster: &Cluster| {
             let epoch = cluster.latest().map(|it| it.members.view().epoch);
@@ -211,7 +213,7 @@ impl Outages {
         }
     }
 
-    /// A node is killed, paused or cut off for up to three of the run's minutes.
+    /// A node is killed, paused or partitioned for up to three store timeouts.
     fn take_away(&mut self) {
         let Some(place) = self.somebody() else { return };
         let cluster = &mut self.run.cluster;
@@ -253,7 +255,7 @@ impl Outages {
         }
     }
 
-    /// The node that comes back dies again, or something else goes wrong while its store is merged.
+    /// The returning node dies again, or another fault happens while its store is merged.
     fn fail_at_return(&mut self, place: Place) -> Result<(), String> {
         self.await_views()?;
         let cluster = &mut self.run.cluster;
@@ -295,7 +297,7 @@ impl Outages {
         cluster.dice.pick(&Vec::from_iter(places.filter(is_there)))
     }
 
-    /// The process at that place ends, and at times its machine loses its power.
+    /// Kills the process at that place. Sometimes its machine also loses power.
     fn kill(&mut self, place: Place) {
         let cluster = &mut self.run.cluster;
         let Some(p) = cluster.at(place).map(|it| it.number) else {
@@ -320,7 +322,7 @@ impl Outages {
         self.pass(0, most.unwrap_or_default())
     }
 
-    /// Lets the clients work for a time between these.
+    /// Lets the clients work for a random time between these bounds.
     fn pass(&mut self, least: u64, most: u64) -> Result<(), String> {
         let time = self.run.cluster.dice.between(least, most);
         self.run.pass(time)

@@ -1,4 +1,5 @@
-//! Drives the parts of a node: gives each [`Part`] its inputs, carries out its effects, and shows the books what it does.
+//! Drives the shards of a node: gives each [`Part`] its inputs, executes its effects, and reports
+//! them to the checker.
 
 use std::mem::{replace, take};
 
@@ -15,7 +16,8 @@ use super::process::{Driven, Leaving, Process};
 use super::trace;
 
 impl Cluster {
-    /// What one actor of a node says to another one: in order, and as late as the node is slow.
+    /// Passes an event between the components of a node: in order, and delayed by the node's
+    /// latency.
     pub(super) fn pass(&mut self, p: u64, event: Event) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -44,7 +46,7 @@ impl Cluster {
         self.pass(process, Event::ToMembers { process, item });
     }
 
-    /// Gives a part one input.
+    /// Gives a shard one input.
     pub fn part(&mut self, p: u64, part: usize, input: Input) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -57,7 +59,7 @@ impl Cluster {
         let lease = process.lease(self.now);
         let driven = &mut process.parts[part];
         let installs = matches!(input, Input::Install { .. });
-        // All answers that wait after an install are new.
+        // All answers that are queued after an install are new.
         let judged = if installs {
             Vec::new()
         } else {
@@ -89,7 +91,7 @@ impl Cluster {
         self.carry_out(p, part, judged, &[]);
     }
 
-    /// Gives a part a frame.
+    /// Gives a shard a frame.
     pub(super) fn take_in(&mut self, p: u64, from: &NodeId, frame: Frame) {
         let Frame {
             part,
@@ -136,7 +138,7 @@ impl Cluster {
         self.carry_out(p, part, judged, &relayed);
     }
 
-    /// Sends the frames of a part.
+    /// Sends the frames of a shard.
     pub(super) fn flush(&mut self, p: u64, part: usize) {
         while let Some(process) = self.processes.get_mut(&p) {
             let (driven, mut page) = (&mut process.parts[part], Page::default());
@@ -163,14 +165,16 @@ impl Cluster {
         }
     }
 
-    /// Ends a step of a part. `judged`: its [`answered_peers`] before the step. `relayed`: the answers of other nodes that the step brought.
+    /// Finishes a step of a shard. `judged`: its [`answered_peers`] before the step. `relayed`: the
+    /// answers from other nodes that the step received.
     fn carry_out(&mut self, p: u64, part: usize, mut judged: Vec<NodeId>, relayed: &[Answer]) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         let machine = &mut process.parts[part].part;
         let effects: Vec<Effect> = std::iter::from_fn(|| machine.next_effect()).collect();
-        // An answer to a peer counts when it is queued. By the time that it leaves, the server may be at rest.
+        // An answer to a peer counts when it is queued. By the time it is sent, the actor may be
+        // passivated.
         let mut answers = Vec::new();
         if machine.ready_peers().next().is_some() {
             for (peer, answer) in answers_to_peers(machine) {
@@ -196,7 +200,7 @@ impl Cluster {
         self.plan_ahead(p, part);
     }
 
-    /// Sees to what a part wants next: time to heal, or the leave of its node.
+    /// Schedules what a shard needs next: time for repair, or the leave of its node.
     fn plan_ahead(&mut self, p: u64, part: usize) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -226,7 +230,7 @@ impl Cluster {
         }
     }
 
-    /// Carries out one effect. It gives no part an input before the next event.
+    /// Executes one effect. No shard gets an input before the next event.
     fn interpret(&mut self, p: u64, part: usize, relayed: &[Answer], effect: Effect) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -314,7 +318,7 @@ impl Cluster {
         }
     }
 
-    /// Shows the books an answer that a part gives as the owner.
+    /// Reports to the checker an answer that a shard gives as the owner.
     pub(super) fn owner_answers(&mut self, p: u64, part: usize, answer: &Answer) {
         let (Some(process), Some(reply)) = (self.processes.get(&p), Reply::of(answer)) else {
             return;
@@ -332,7 +336,7 @@ impl Cluster {
         }
     }
 
-    /// Shows the books what a part lets one server tell another.
+    /// Reports to the checker that a shard lets one actor send its state to another.
     pub(super) fn news_leaves(&mut self, p: u64, news: News) {
         let (process, key) = (&self.processes[&p], key(news.key));
         let driven = &process.parts[part_of(&key)];
@@ -342,7 +346,7 @@ impl Cluster {
             .news_leaves(&driven.me, news, is_leased, copies.as_ref());
     }
 
-    /// Where the copies of a key are that a process owns.
+    /// Where the copies are of a key that a process owns.
     fn copies(&self, process: &Process, key: &Key) -> Option<Copies> {
         let part = part_of(key);
         let engine = process.parts[part].engine();
@@ -364,7 +368,7 @@ impl Cluster {
     }
 }
 
-/// The answers to requests of peers that have not left yet, for each peer the oldest first.
+/// The unsent answers to requests of peers, oldest first for each peer.
 fn answers_to_peers(part: &Part) -> impl Iterator<Item = (&NodeId, &Answer)> {
     part.queued_answers().filter_map(|(peer, msg)| match msg {
         Msg::Reply { answer, .. } => Some((peer, answer)),
@@ -372,7 +376,7 @@ fn answers_to_peers(part: &Part) -> impl Iterator<Item = (&NodeId, &Answer)> {
     })
 }
 
-/// The peer of each of these answers. None waits unless the part is about to send.
+/// The peer of each unsent answer. There are none unless the shard is about to send.
 fn answered_peers(driven: &Driven) -> Vec<NodeId> {
     if !driven.will_send {
         return Vec::new();

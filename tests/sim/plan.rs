@@ -1,4 +1,4 @@
-//! What kind of run a seed is: everything that is decided before it begins.
+//! The parameters of a run: everything that its seed decides before it begins.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::OnPossibleLoss;
@@ -8,84 +8,89 @@ use statekeeper::protocol::types::Millis;
 use super::network::{Place, Weather};
 use crate::support::dice::Dice;
 
-/// Clocks run at these rates, in thousandths. The lease stands any two whose rates differ by less than a quarter of the
-/// slower one, since a promise is a quarter longer than a lease.
+/// The range of clock rates (drift), in thousandths. The lease tolerates any two rates that differ
+/// by less than a quarter of the slower one, since a promise is a quarter longer than a lease.
 const RATE_MIN: u64 = 900;
 const RATE_MAX: u64 = 1_110;
 
-/// The kind of a run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub planted: Planted,
     pub backups: usize,
     /// How many nodes there are at first.
     pub nodes: usize,
-    /// How many of them are on the list that every node has.
+    /// How many of them are on the seed list that every node has.
     pub listed: usize,
-    /// Whether what nodes write down outlives their processes.
+    /// Whether the membership records outlive their processes.
     pub keeps_files: bool,
     pub clients: usize,
     pub keys: usize,
-    /// Further keys, each with a client of its own, which writes to it, reads it, deletes it and reads it, again and again.
+    /// Further keys, each with its own client, which repeatedly writes, reads, deletes and reads
+    /// it.
     pub mortals: usize,
-    /// For how many ticks the record of a deleted server stays at least; if 0, nothing but faults brings the views that end it.
+    /// The minimum retention of a tombstone, in ticks. If 0, only faults bring the views that drop
+    /// it.
     pub blanks_for: u64,
-    /// How often a client gives a request no id, in percent: then nodes that forward it do.
+    /// The percentage of requests without a client id. The nodes that forward them give them an id.
     pub anonymous: u64,
     /// The mean time between two operations of a client.
     pub client_pace: u64,
-    /// For how long faults happen.
+    /// For how long faults are injected.
     pub safety_ms: u64,
     pub fault_pace: u64,
     /// Never more faults at once than the backups must survive.
     pub gentle: bool,
     pub weather: Weather,
-    /// How often a witness tells of the end of a process, in percent.
+    /// How often a witness reports the death of a process, in percent.
     pub witnessed: u64,
-    /// How slow servers are at worst, in milliseconds, and how often one of them ends, in percent.
+    /// The longest delay of an actor, in milliseconds, and how often an actor is killed, in
+    /// percent.
     pub server_delay_max: u64,
     pub server_ends: u64,
-    /// How many places a part looks at at once after an install, and how much later, at worst, it goes on.
+    /// How many slots a shard sweeps at once after an install, and the longest delay until it
+    /// continues.
     pub swept_at_once: usize,
     pub heal_delay_max: u64,
-    /// How often a server that may go to rest does so at a tick, in percent.
+    /// The chance per tick that an eligible actor is passivated, in percent.
     pub rests: u64,
     /// How often an actor begins to move at a tick, in percent.
     pub moves: u64,
     /// Whether members run out of memory.
     pub has_budgets: bool,
-    /// All clocks are right, or each has a rate of its own.
+    /// Whether each clock has its own rate. Otherwise all clocks are exact.
     drifts: bool,
-    /// How many replies a server remembers.
+    /// The size of the dedup window.
     pub ring_len: usize,
-    /// What nodes do when more of them vanished than the backups survive.
+    /// What nodes do when more of them vanished than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
-    /// In how many percent of the faults a process is paused, whatever else the dice say.
+    /// The percentage of faults that are pauses, before the usual random choice of a fault.
     pub naps: u64,
     /// Whether clients give ids to reads as well, so that each read makes a version.
     pub reads_have_ids: bool,
-    /// In how many percent of the operations the handler casts to another server or calls it, and in how many of the others it sets a timer.
+    /// The percentage of operations whose handler casts to or calls another actor, and the
+    /// percentage of the others whose handler sets a timer.
     pub casts: u64,
     pub timers: u64,
-    /// Whether each node waits for the changes of one key.
+    /// Whether each node watches one key.
     pub has_watchers: bool,
     /// Whether an operator exports all the time.
     pub has_exports: bool,
-    /// Of a state with so many bytes, only what has changed goes to a keeper.
+    /// From this state size in bytes, a keeper gets only a patch.
     pub large_from: usize,
-    /// Whether every other node hosts no server types, and passes all requests on.
+    /// Whether every second node hosts no actor types, and forwards all requests.
     pub has_frontends: bool,
-    /// Whether a number of nodes begins a cluster, and nobody waits for names.
+    /// Whether the cluster bootstraps with a number of nodes, instead of waiting for names.
     pub by_number: bool,
     /// For how long nodes remember others that cannot be reached.
     pub absence: Millis,
     /// Whether several nodes share a machine, and may be lost with it.
     pub shares_machines: bool,
-    /// Whether the nodes have folders.
+    /// Whether the nodes have stores.
     pub has_disks: bool,
-    /// For how long the nodes wait for one store if they have everything.
+    /// For how long the nodes wait for one missing store if they have all data.
     pub store_timeout: Millis,
-    /// After how long they give up stores that are needed.
+    /// After how long the nodes give up stores that are needed.
     pub give_up_after: Option<Millis>,
 }
 
@@ -153,7 +158,7 @@ impl Plan {
             store_timeout: Millis(60_000),
             give_up_after: None,
         };
-        // No dice: a further throw would deal other runs to all seeds.
+        // No RNG here: another draw would change the runs of all seeds.
         plan.shares_machines = plan.clients == 3;
         plan.by_number = plan.clients == 4;
         if plan.clients == 5 {
@@ -165,12 +170,13 @@ impl Plan {
         plan
     }
 
-    /// Whether clients ask again, under ids of their own. Else only nodes do: in some of the runs where servers forget replies early.
+    /// Whether clients retry, with their own ids. Otherwise only nodes retry, as in some of the
+    /// runs with a small dedup window.
     pub fn clients_retry(&self) -> bool {
         self.ring_len == RING_LEN || self.keys.is_multiple_of(2)
     }
 
-    /// Whether a server handles the requests of all clients long before one of them gives up.
+    /// Whether an actor handles the requests of all clients long before one of them times out.
     pub fn has_quick_servers(&self) -> bool {
         self.server_delay_max <= 20
     }

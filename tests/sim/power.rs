@@ -1,5 +1,5 @@
-//! One run of a cluster with disks. Beside the faults of all runs, the power goes, disks lag and fill, and folders are lost or swapped
-//! for old copies.
+//! A run of a cluster with disks. In addition to the usual faults, the power fails, disks lag and
+//! fill up, and stores are lost or swapped for old copies.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::OnPossibleLoss;
@@ -51,7 +51,7 @@ impl Run {
         match cluster.dice.between(0, 10) {
             0..=2 => self.cut_power(),
             3 => {
-                // The power goes again while the nodes come back, or just after a change of the view.
+                // The power fails again while the nodes restart, or just after a view change.
                 let views = |cluster: &Cluster| cluster.counts.get("views installed").copied();
                 self.cut_power();
                 let wanted = views(&self.cluster).unwrap_or(0) + self.cluster.dice.between(1, 16);
@@ -88,7 +88,8 @@ impl Run {
         self.mends.push((until, place));
     }
 
-    /// All nodes end at once, and start again in any order. Meanwhile a folder may be harmed.
+    /// A power loss: all nodes stop at once, and restart in any order. Meanwhile a store may be
+    /// harmed.
     pub(super) fn cut_power(&mut self) {
         let cluster = &mut self.cluster;
         cluster.count("power cuts");

@@ -1,4 +1,5 @@
-//! The state of one process: its membership, its parts, its servers, and what the driver keeps between them.
+//! The state of one process: its membership, its shards, its actors, and the driver's state between
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,24 +18,25 @@ use super::plan::Plan;
 use super::server::Server;
 use super::watchers::Watcher;
 
-/// Most requests that wait in one part.
+/// The most pending requests in one shard.
 const WAITING_MAX: usize = 160;
 
 /// The greatest [`Process::latency`] of a node that is not slow.
 pub const LATENCY_MAX: u64 = 2;
 
-/// A part, and what its driver keeps.
+/// A shard, and the state of its driver.
 #[derive(Debug)]
 pub struct Driven {
     pub part: Part,
-    /// Whose part it is: a part hears later than its node that a life is over.
+    /// The incarnation that the shard belongs to. A shard learns later than its node that an
+    /// incarnation has ended.
     pub me: NodeId,
-    /// Whether an event is due that takes the part's frames, and one that lets it heal.
+    /// Whether an event is scheduled that sends the shard's frames, and one that lets it repair.
     pub will_send: bool,
     pub will_heal: bool,
-    /// Whether the node waits for the part to become quiet.
+    /// Whether the node waits for the shard to become quiet.
     pub is_quiescing: bool,
-    /// The servers that the part wants to put to rest.
+    /// The actors that the shard wants to passivate.
     pub stateless: Vec<(Key, Epoch)>,
 }
 
@@ -66,7 +68,7 @@ impl Driven {
         self.part.engine()
     }
 
-    /// The keys that the part owns, in their order, each with its generation.
+    /// The keys that the shard owns, sorted, each with its generation.
     pub fn owned(&self) -> Vec<(Key, Epoch)> {
         let with_gen = |key| self.engine().owns(&key).map(|gen_| (key, gen_));
         let mut owned: Vec<_> = self.engine().owned_keys().filter_map(with_gen).collect();
@@ -75,7 +77,7 @@ impl Driven {
     }
 }
 
-/// How far the parts are with the barrier of `epoch`: one bit each.
+/// The progress of the shards with the barrier of `epoch`: one bit each.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Barrier {
     pub epoch: Epoch,
@@ -83,14 +85,14 @@ pub struct Barrier {
     pub complete: u32,
 }
 
-/// All parts, one bit each.
+/// All shards, one bit each.
 pub const ALL: u32 = (1 << PARTS) - 1;
 
-/// How a leave goes on.
+/// The progress of a leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leaving {
     No,
-    /// Parts that are not quiet yet, one bit each.
+    /// The shards that are not quiet yet, one bit each.
     Quiescing(u32),
     Asked,
 }
@@ -108,9 +110,9 @@ pub struct Process {
     pub parts: Vec<Driven>,
     /// The process's own clock: an offset and a rate in thousandths.
     clock: (u64, u64),
-    /// How long an item takes from one actor of the node to another.
+    /// How long a message takes between two components of the node.
     pub latency: u64,
-    /// When the last item arrives that one actor of the node gave to another.
+    /// When the last message between the components of the node arrives.
     pub passed: u64,
     pub barrier: Barrier,
     pub was_leased: bool,
@@ -119,17 +121,17 @@ pub struct Process {
     pub dialling: BTreeSet<Place>,
     pub servers: BTreeMap<Key, Server>,
     pub instances: u64,
-    /// The handlers that wait for a backup, by token: the key and the instance of their server.
+    /// The handlers that wait for a backup, by token: the key and the activation of their actor.
     pub handlers: BTreeMap<u64, (Key, u64)>,
     pub watcher: Option<Watcher>,
     pub paused_until: u64,
     pub leaving: Leaving,
-    /// The operator has seen that it refuses to answer after a possible loss.
+    /// Whether the operator has noticed that the node refuses to answer after a possible loss.
     pub is_noticed: bool,
-    /// It ends before it does so many more things, whatever they are.
+    /// The process crashes after this many more actions, whatever they are.
     pub doom: Option<u32>,
     pub writer: Writer,
-    /// Whether the answer that a client has asked about is on disk.
+    /// Whether the answer that a client has asked about is durable.
     pub sure: Option<bool>,
     pub pressure: Pressure,
 }
@@ -183,7 +185,7 @@ impl Process {
             servers: BTreeMap::new(),
             instances: 0,
             handlers: BTreeMap::new(),
-            // Two nodes follow the same key.
+            // Two nodes watch the same key.
             watcher: plan
                 .has_watchers
                 .then(|| Watcher::new(place / 2 % plan.keys)),
@@ -210,14 +212,14 @@ impl Process {
         Leased::of(self.members.view(), self.is_leased(now))
     }
 
-    /// When the process's own clock shows the next multiple of the pace that the membership asks for.
+    /// When the process's own clock reaches the next multiple of the membership's tick interval.
     pub fn next_beat(&self, now: u64) -> u64 {
         let ((offset, rate), pace) = (self.clock, self.members.pace().0);
         let beat = (self.clock(now).0 / pace + 1) * pace;
         ((beat - offset) * 1_000).div_ceil(rate)
     }
 
-    /// Whether the server may answer by itself from its state.
+    /// Whether the actor may answer by itself from its state.
     pub fn server_may_answer(&self, now: u64, server: &Server) -> bool {
         let mine = self.members.view();
         self.is_leased(now)
@@ -236,7 +238,7 @@ impl Process {
             && self.parts.iter().all(|driven| driven.part.is_quiet())
     }
 
-    /// Whether every part has the node's view and its complete barrier.
+    /// Whether every shard has the node's view, and has completed its barrier.
     pub fn is_whole(&self) -> bool {
         let view = self.members.view();
         self.parts
@@ -245,7 +247,7 @@ impl Process {
             .all(|engine| engine.view() == view && engine.is_complete())
     }
 
-    /// Whether every part has said `Done` of that view.
+    /// Whether every shard has sent `Done` for that view.
     pub fn has_synced(&self, view: &View) -> bool {
         self.parts
             .iter()

@@ -1,4 +1,4 @@
-//! One run: a cluster forms, faults happen to it, and it heals.
+//! One run: a cluster forms, faults are injected, and it heals.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use super::invariants::Healed;
 /// What happened in a run, and how often.
 pub type Counts = BTreeMap<&'static str, u64>;
 
-/// Within that time a cluster forms, heals, and answers, in milliseconds.
+/// The time limits for a cluster to form, to heal and to answer, in milliseconds.
 const FORM_MAX: u64 = 60_000;
 const HEAL_MAX: u64 = 120_000;
 const ANSWER_MAX: u64 = 10_000;
-/// After that time the operator looks whether nodes wait for others that will not come back.
+/// After this time the operator checks whether nodes wait for others that will not come back.
 const FORGET_AFTER: u64 = 30_000;
 
 /// How a run went wrong.
@@ -34,7 +34,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
     judged(cluster, end)
 }
 
-/// What a run that has ended so comes to.
+/// The result of a run that has ended with `end`.
 pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, Failure> {
     let what = end
         .err()
@@ -52,7 +52,7 @@ pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, F
     }
 }
 
-/// Forms a cluster, lets faults happen to it, and has it heal.
+/// Forms a cluster, injects faults, and lets it heal.
 pub fn play(cluster: &mut Cluster) -> Result<(), String> {
     form(cluster)?;
     cluster.after(500, Event::Fault);
@@ -84,11 +84,11 @@ pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Ends all faults, and judges the run.
+/// Ends all faults, and checks the run.
 pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
     cluster.note_fault(|| "all faults end".to_owned());
     cluster.mend_all();
-    // Whoever is paused runs again, and whoever was silent for too long is noticed.
+    // Paused nodes resume, and the failure detector notices those that were silent for too long.
     cluster.run_until(cluster.now + 8_000);
     let forget_at = cluster.now + FORGET_AFTER;
     wait(cluster, HEAL_MAX, "the cluster does not heal", |cluster| {
@@ -109,7 +109,7 @@ pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
     forget_the_deleted(cluster)
 }
 
-/// Without clients, the servers come to a stop: all timers ring, and no cast and no handler waits for ever.
+/// Without clients, the actors become idle: all timers fire, and no cast or handler waits for ever.
 fn settle(cluster: &mut Cluster) -> Result<(), String> {
     let is_idle =
         |cluster: &mut Cluster| cluster.processes.values().all(|p| p.is_idle(cluster.now));
@@ -125,7 +125,8 @@ fn settle(cluster: &mut Cluster) -> Result<(), String> {
     )
 }
 
-/// Whether the newest copy of a key has a timer. A node that is no keeper may have an older one.
+/// Whether the newest copy of a key has a timer. A node that is not a keeper may have an older
+/// copy.
 fn has_timer(cluster: &Cluster, key: &Key) -> bool {
     let copies = cluster.processes.values().filter_map(|process| {
         let engine = process.parts[part_of(key)].engine();
@@ -141,7 +142,7 @@ fn has_timer(cluster: &Cluster, key: &Key) -> bool {
         .is_some_and(|(.., data)| snapshot::due(data).is_some())
 }
 
-/// Nothing is left of a deleted server after a while, although no node comes or goes.
+/// Eventually nothing is left of a deleted actor, even if no node joins or leaves.
 fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
     if cluster.plan.blanks_for == 0 {
         return Ok(());
@@ -226,7 +227,8 @@ pub fn picture(cluster: &Cluster) -> String {
     nodes.collect()
 }
 
-/// Every key is served from every node, with everything that was acknowledged, and has its copies.
+/// Checks that every key is served from every node, with everything that was acknowledged, and has
+/// its copies.
 fn probe(cluster: &mut Cluster) -> Result<(), String> {
     let processes: Vec<u64> = cluster.processes.keys().copied().collect();
     let keys = cluster.plan.keys + cluster.plan.mortals;
@@ -257,13 +259,14 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
     let listed = list(cluster, processes[0])?;
     for (at, log) in &logs {
         let count = listed.iter().filter(|listed| **listed == key(*at)).count();
-        // A server without operations may remember a failure, and exist.
+        // An actor without operations may still exist, since it remembers a failure.
         if count != 1 && !(count == 0 && log.is_empty()) {
             return Err(format!("I6: key {at} is {log:?}, and listed {count} times"));
         }
     }
     for (at, log) in logs {
-        // Nobody wrote to it, or it was deleted: it has no state, and its blank may be gone.
+        // The key was never written, or was deleted: it has no state, and its tombstone may be
+        // gone.
         let is_empty = log.is_empty();
         if at < cluster.plan.keys {
             cluster.books.final_log(at, &log);

@@ -1,4 +1,5 @@
-//! Many runs: on all cores, with the progress shown, each failure with the command that replays it.
+//! Runs many seeds on all cores, shows the progress, and prints each failure with the command that
+//! replays it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,10 +15,10 @@ const SHOWN_EVERY: Duration = Duration::from_secs(10);
 /// How many lines of a failure's trace are shown, unless `SIM_TRACE` asks for more.
 const LINES_SHOWN: usize = 200;
 
-/// What several threads work on.
+/// The work queue that the threads share.
 struct Work {
     next: u64,
-    /// By thread: the seed that it is at.
+    /// By thread: its current seed.
     at: Vec<u64>,
     total: Counts,
     failed: Option<(u64, Failure)>,
@@ -25,7 +26,7 @@ struct Work {
 }
 
 impl Work {
-    /// The next seed for that thread; none if all are run, or one has failed.
+    /// The next seed for that thread. None if all have run, or one has failed.
     fn take(&mut self, thread: usize, end: u64) -> Option<u64> {
         let seed = self.next;
         if seed >= end || self.failed.is_some() {
@@ -57,7 +58,7 @@ impl Work {
     }
 }
 
-/// Runs all of these seeds, each by `run`, until one fails; the lowest that failed by then is returned.
+/// Runs these seeds with `run` until one fails. Returns the lowest seed that has failed by then.
 pub fn run_all(
     seeds: Range<u64>,
     run: impl Fn(u64) -> Result<Counts, Failure> + Sync,
@@ -105,12 +106,12 @@ pub fn run_all(
     failed.map_or(Ok(total), Err)
 }
 
-/// A number from the environment.
+/// A number from an environment variable.
 pub fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// How a failure is told: the end of its trace, what is wrong, and the command that replays it.
+/// Formats a failure: the end of its trace, the violation, and the command that replays it.
 pub fn tell(test: &str, seed: u64, failure: &Failure) -> String {
     let Failure { what, trace } = failure;
     let shown = number("SIM_TRACE").map_or(LINES_SHOWN, |n| n as usize);

@@ -1,4 +1,5 @@
-//! Bugs that runs have found, each as a scene of its own: any change of the simulation deals other runs to the seeds.
+//! Regression tests for bugs that the simulation found. Each is an explicit scenario, since any
+//! change of the simulation changes the run of every seed.
 
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
@@ -13,7 +14,8 @@ use statekeeper::protocol::view::View;
 use super::calls::key;
 use super::network::Page;
 
-/// The only other member begins to leave while a handler runs. The owner has a lease, and nobody to keep the change.
+/// The only other member begins to leave while a handler runs. The owner has a lease, but no keeper
+/// for the change.
 #[test]
 fn a_cast_waits_while_its_server_has_no_keeper() {
     let [owner, leaver] = ["a@h", "b@h"].map(member);
@@ -56,7 +58,8 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
     }
 }
 
-/// The owner of a server with a timer dies with a call. The home tries that call at another node, and its client gives up meanwhile.
+/// The owner of an actor with a timer dies with a call. The home retries that call at another node,
+/// and its client gives up meanwhile.
 #[test]
 fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
     let [a, b, c] = ["a@h", "b@h", "c@h"].map(member);
@@ -134,12 +137,12 @@ fn call(key: &Key) -> Input {
     }
 }
 
-/// Takes the effects of a part, and returns whether one of them is a cast.
+/// Takes the effects of a shard, and returns whether one of them is a cast.
 fn has_cast(part: &mut Part) -> bool {
     std::iter::from_fn(|| part.next_effect()).any(|effect| matches!(effect, Effect::Cast(_)))
 }
 
-/// Delivers all frames between two parts, which have none for a third.
+/// Delivers all frames between two shards, which have none for a third.
 fn exchange(one: &mut (Part, NodeId), other: &mut (Part, NodeId)) {
     let deliver = |(sender, from): &mut (Part, NodeId), to: &mut Part| {
         let mut page = Page::default();

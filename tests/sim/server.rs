@@ -1,5 +1,5 @@
-//! A running server: a list of the operations that were applied. The shipped [`Backup`] counts its versions, recognises retries and
-//! keeps its timer.
+//! A simulated actor, whose state is the list of applied operations. The production [`Backup`]
+//! counts its versions, deduplicates retries and keeps its timer.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,16 +12,16 @@ use statekeeper::protocol::types::{ClusterId, Epoch};
 use super::calls::{Asked, Call, Counted, Extra, News, OpId, Reply, Sort, decode, encode, ring_of};
 use super::plan::Plan;
 
-/// One life of a server on one node.
+/// One activation of an actor on one node.
 #[derive(Debug)]
 pub struct Server {
     pub gen_: Epoch,
     pub instance: u64,
-    /// The requests that wait. Those that came past the part have the token of their client.
+    /// The mailbox. Direct calls, which bypassed the shard, have the token of their client.
     pub queue: VecDeque<(Option<u64>, Request)>,
-    /// In which view the keepers have which version.
+    /// The view, and the version that the keepers have in it.
     pub readable: Option<(ClusterId, Epoch, u64)>,
-    /// Whether the handler of the oldest request has made its call to another server.
+    /// Whether the handler of the oldest request has made its call to another actor.
     pub has_called: bool,
     pub backup: Backup,
     state: State,
@@ -31,22 +31,24 @@ pub struct Server {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct State {
     log: Vec<OpId>,
-    /// The operation whose timer has not rung yet. No handler replaces a timer, so each one must ring.
+    /// The operation whose timer has not fired yet. No handler replaces a timer, so each one must
+    /// fire.
     timer: Option<OpId>,
 }
 
-/// What happened in a request, beside its outcome.
+/// What happened in a request, in addition to its outcome.
 #[derive(Debug)]
 pub enum Incident {
-    /// The handler panicked, which ends the server.
+    /// The handler panicked, which crashes the actor.
     Crashed,
-    /// The handler casts this news to the key `to`.
+    /// The handler casts this report to the key `to`.
     Casts { to: usize, news: News },
-    /// The handler has heard of the state of another server.
+    /// The handler has received the state of another actor.
     Heard(News),
     /// The handler has got the call of a timer that was due at that time.
     Rang { due_ms: u64 },
-    /// The timer of this operation ends without its handler, since two nodes died with its call.
+    /// The timer of this operation is quarantined, and ends without its handler, since two nodes
+    /// died with its call.
     TimerCondemned(OpId),
 }
 
@@ -77,7 +79,8 @@ impl Server {
         &self.state.log
     }
 
-    /// The key that the handler of the oldest request calls before it goes on, and what it tells there.
+    /// The key that the handler of the oldest request calls before it continues, and the report
+    /// that it sends.
     pub fn wants_to_call(&self) -> Option<(usize, News)> {
         let (_, request) = self.queue.front()?;
         let Asked::Call(Call {
@@ -152,7 +155,7 @@ impl Server {
                 ))];
             }
         }
-        // As in the program, the first call writes the state even if it only reads.
+        // As in production, the first call writes the state even if it only reads.
         let change = match (call.deletes, self.backup.state().is_some()) {
             (true, true) => Change::Deleted,
             (true, false) => Change::None,
@@ -171,7 +174,7 @@ impl Server {
         (ran, incident)
     }
 
-    /// Lets a condemned request fail without its handler.
+    /// Fails a quarantined request without running its handler.
     fn refuse(&mut self, request: &Request, now_ms: u64) -> (Ran, Option<Incident>) {
         let bare = Reply::Bare { failed: true };
         let (reply, timer) = match Asked::of(request) {
@@ -228,7 +231,7 @@ impl Server {
     }
 }
 
-/// The outcome of a request that the server has seen before.
+/// The outcome of a duplicate request.
 fn of_retry(retry: Retry) -> Ran {
     let reply = match retry {
         Retry::Replied(reply) => reply,

@@ -1,4 +1,5 @@
-//! Runs the servers of a node: starts and ends them, gives them their requests, and tells their parts what came of these.
+//! Runs the actors of a node: starts and stops them, gives them their requests, and reports the
+//! outcomes to their shards.
 
 use statekeeper::protocol::engine::{Answer, Ran, Request};
 use statekeeper::protocol::part::{Cast, Input};
@@ -15,7 +16,7 @@ impl Cluster {
         self.processes.get_mut(&p)?.servers.get_mut(key)
     }
 
-    /// That life of a server, unless it has ended.
+    /// That activation of an actor, unless it has ended.
     fn instance(&mut self, p: u64, key: &Key, instance: u64) -> Option<&mut Server> {
         self.server(p, key).filter(|it| it.instance == instance)
     }
@@ -32,7 +33,7 @@ impl Cluster {
         process.servers.insert(key, server);
     }
 
-    /// Ends a server. Its part gets the requests that the server had from clients and did not handle.
+    /// Stops an actor. Its shard gets the direct calls that the actor did not handle.
     pub(super) fn stop_server(&mut self, p: u64, key: &Key) {
         let process = self.processes.get_mut(&p);
         let Some(server) = process.and_then(|process| process.servers.remove(key)) else {
@@ -51,7 +52,8 @@ impl Cluster {
         }
     }
 
-    /// Whether a client of this node finds the server running, and calls it past its part.
+    /// Whether a client of this node finds the actor running, and calls it directly, bypassing its
+    /// shard.
     pub(super) fn calls_directly(&mut self, p: u64, key: &Key) -> bool {
         let process = self.processes.get(&p);
         process.is_some_and(|it| it.leaving == Leaving::No && it.servers.contains_key(key))
@@ -61,7 +63,7 @@ impl Cluster {
             && self.dice.percent(60)
     }
 
-    /// Queues a request at a running server. `token`: the client, if it calls past the part.
+    /// Queues a request at a running actor. `token`: the client, if it calls directly.
     pub(super) fn queue(&mut self, p: u64, key: Key, token: Option<u64>, request: Request) {
         let server = self.server(p, &key).expect("the server runs");
         server.queue.push_back((token, request));
@@ -82,7 +84,7 @@ impl Cluster {
         }
     }
 
-    /// A server gets to its oldest request, or is killed just before.
+    /// An actor handles its oldest request, or is killed just before.
     pub(super) fn run_server(&mut self, p: u64, key: Key, instance: u64) {
         let now_ms = self.wall_clock_ms();
         let server = self
@@ -135,7 +137,8 @@ impl Cluster {
         }
     }
 
-    /// Passes on an outcome: to the client if the server may answer by itself, otherwise to the part.
+    /// Passes on an outcome: to the client if the actor may answer by itself, otherwise to the
+    /// shard.
     fn report(&mut self, p: u64, key: Key, ran: Ran, direct: Option<(u64, Request)>) {
         let (process, part) = (&self.processes[&p], part_of(&key));
         let server = &process.servers[&key];
@@ -160,7 +163,7 @@ impl Cluster {
         );
     }
 
-    /// A handler is about to call another server. Its own server stands still until the part lets it.
+    /// A handler is about to call another actor. Its own actor blocks until the shard resumes it.
     fn await_backup(&mut self, p: u64, key: Key) {
         let token = self.clients.token();
         let process = self.processes.get_mut(&p).expect("the server runs");
@@ -188,8 +191,9 @@ impl Cluster {
         }
     }
 
-    /// The part answers a handler that waits. The handler makes its call, and needs no reply. Only the handler of a server that has
-    /// ended may wait in vain: any other server would stand still for ever, and the run would fail.
+    /// The shard answers a waiting handler. The handler makes its call, and needs no reply. The
+    /// wait may fail only if the actor has stopped: any other actor would block for ever, and the
+    /// run would fail.
     pub(super) fn end_wait(&mut self, p: u64, token: u64, is_backed_up: bool) {
         let process = self.processes.get_mut(&p);
         let Some((key, instance)) = process.and_then(|it| it.handlers.remove(&token)) else {
@@ -209,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// A write to the key `to` that carries news.
+    /// A write to the key `to` that carries a state report.
     fn telling(&mut self, to: usize, news: News) -> Cast {
         let call = Call {
             extra: Extra::Hear(news),
@@ -221,7 +225,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the call of a handler or of a timer. Nobody reads its answer.
+    /// Makes the call of a handler or of a timer. Its answer is ignored.
     pub(super) fn call_inside(&mut self, p: u64, Cast { key, request }: Cast) {
         if let Asked::Call(Call {
             extra: Extra::Hear(news),
@@ -255,7 +259,7 @@ impl Cluster {
         );
     }
 
-    /// Offers servers for rest: the idle ones that have no state, and any others by chance.
+    /// Offers actors for passivation: the idle ones without a state, and any others at random.
     pub(super) fn doze(&mut self, p: u64, part: usize) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
@@ -301,7 +305,7 @@ impl Cluster {
         }
     }
 
-    /// A server crashes or is killed. Its supervisor restarts it, or the next request does.
+    /// An actor crashes or is killed. Its supervisor restarts it, or the next request does.
     fn server_ends(&mut self, p: u64, key: Key, instance: u64) {
         let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
         let Some(server) = self.instance(p, &key, instance) else {

@@ -1,11 +1,11 @@
-//! What happened, for people: one line each, who did what when.
+//! The human-readable trace of a run: one line for each event, with its time and node.
 
 use statekeeper::protocol::engine::{Answer, Msg, Ran, Request};
 use statekeeper::protocol::part::Input;
 
 use super::calls::{Asked, Call, Counted, Extra, Reply};
 
-/// What a part is told; none of what is not worth a line.
+/// Describes an input of a shard. None if it is not worth a line.
 pub fn input(input: &Input) -> Option<String> {
     Some(match input {
         Input::Move { .. } | Input::Room(_) | Input::DropSurplus => format!("{input:?}"),

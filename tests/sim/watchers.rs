@@ -1,5 +1,6 @@
-//! Clients that wait for changes. In some runs, each node follows one key as the program does: it asks for the version again when it is told
-//! of a change, with each new view, and from time to time.
+//! Clients that watch for changes. In some runs, each node watches one key as in production: it
+//! asks for the version again when it is notified of a change, with each new view, and
+//! periodically.
 
 use statekeeper::protocol::engine::Answer;
 use statekeeper::protocol::part::{ASKED_AGAIN_MS, Input, requests};
@@ -8,18 +9,18 @@ use super::calls::{Reply, key, part_of};
 use super::clients::PATIENCE;
 use super::cluster::{Cluster, Event};
 
-/// How long a node waits before it asks again after a refusal.
+/// The backoff before a node asks again after a refusal.
 const PAUSE_MS: u64 = 500;
 
-/// Follows the version of one key at one node.
+/// Watches the version of one key from one node.
 #[derive(Debug)]
 pub struct Watcher {
     key: usize,
-    /// The question that has no answer yet.
+    /// The request that has no answer yet.
     token: Option<u64>,
-    /// When the node gives that question up, or asks again without news.
+    /// When that request times out, or the node polls again.
     until: u64,
-    /// Whether a change or a view has come since the node last asked.
+    /// Whether a change notification or a view has arrived since the node last asked.
     has_news: bool,
 }
 
@@ -72,7 +73,7 @@ impl Cluster {
         }
     }
 
-    /// Takes an answer, if the watcher of that process waits for it.
+    /// Handles an answer, if the watcher of that process waits for it.
     pub(super) fn answer_watcher(&mut self, p: u64, token: u64, answer: &Answer) {
         let now = self.now;
         let Some(watcher) = self.watcher(p).filter(|it| it.token == Some(token)) else {
@@ -86,7 +87,7 @@ impl Cluster {
         self.pass(p, Event::Follow(p));
     }
 
-    /// A part says that the followed key has changed.
+    /// A shard reports that the watched key has changed.
     pub(super) fn hear_change(&mut self, p: u64) {
         let asked_at = self.books.watchers.told(p);
         self.count(
@@ -98,7 +99,7 @@ impl Cluster {
         self.wake_watcher(p);
     }
 
-    /// Has the watcher of that process ask again.
+    /// Makes the watcher of that process ask again.
     pub(super) fn wake_watcher(&mut self, p: u64) {
         if let Some(watcher) = self.watcher(p) {
             watcher.has_news = true;

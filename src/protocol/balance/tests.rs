@@ -8,7 +8,7 @@ use crate::protocol::placement::mix;
 const A: Caller = Caller(1);
 const B: Caller = Caller(2);
 
-/// An actor that is looked at every five seconds.
+/// An actor that is sampled every five seconds.
 struct Actor {
     callers: Callers,
     history: History,
@@ -24,7 +24,7 @@ impl Actor {
         }
     }
 
-    /// Its affinity after five seconds with these calls.
+    /// The affinity after five seconds with these calls.
     fn after(&mut self, calls: impl IntoIterator<Item = Option<Caller>>) -> Affinity {
         for caller in calls {
             self.callers = u64::from(self.callers.after(caller)).into();
@@ -34,7 +34,7 @@ impl Actor {
         self.history.affinity(self.tick, false)
     }
 
-    /// Its affinity after each of four periods with the same calls.
+    /// The affinity after each of four periods with the same calls.
     fn over_time(&mut self, calls: &[Caller]) -> [Affinity; 4] {
         [(); 4].map(|()| self.after(calls.iter().copied().map(Some)))
     }
@@ -147,7 +147,7 @@ proptest! {
         let mut after = counts.clone();
         for from in 0..counts.len() {
             for (to, count) in transfers(&counts, from).into_iter().enumerate() {
-                // Nobody both gives and takes.
+                // No member both gives and takes.
                 prop_assert!(count == 0 || transfers(&counts, to).iter().all(|it| *it == 0));
                 after[from] -= count;
                 after[to] += count;

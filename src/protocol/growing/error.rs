@@ -1,8 +1,9 @@
-//! Why a value cannot be written or read.
+//! Serialization and deserialization errors of the extensible codec.
 
 use std::fmt::Display;
 
-/// Why a value cannot be written or read. It has no text, so that it costs nothing where nothing fails.
+/// Why a value cannot be serialized or deserialized. It carries no text, so that the success path
+/// pays nothing for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// The value has a variant that only later releases know.
@@ -11,7 +12,8 @@ pub enum Error {
     /// No release writes such bytes.
     #[error("it is cut off, or makes no sense")]
     Malformed,
-    /// The type has something that messages do not have: a map, a fraction, a negative number, or a list that does not know its length.
+    /// The type contains something that the codec does not support: a map, a float, a signed
+    /// number, or a list of unknown length.
     #[error("its type has no such form")]
     NoForm,
 }

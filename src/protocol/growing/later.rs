@@ -1,25 +1,26 @@
-//! What later releases add to a struct that this one stores, or passes on.
+//! Preserves unknown fields: those that later releases add to a struct that this release stores or
+//! forwards.
 
 use serde::de::{Error as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::super::blob::Blob;
 
-/// The name by which the writer and the reader know a [`Later`].
+/// The name by which the serializer and the deserializer recognise a [`Later`].
 pub(super) const LATER: &str = "the fields that later releases add";
 
-/// The fields that later releases add to a struct, as they came. Whoever stores the struct, or passes it on, keeps them. This must
-/// be the last field, with `#[serde(default)]`.
+/// The fields that later releases add to a struct, as raw bytes. A node that stores or forwards the
+/// struct preserves them. This must be the last field, with `#[serde(default)]`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Later(Blob);
 
 impl Later {
-    /// How many bytes they take.
+    /// The size of the fields in bytes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no unknown fields.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -58,10 +59,11 @@ impl<'de> Deserialize<'de> for Later {
     }
 }
 
-/// The most bytes of [`Later`] fields that a node takes of a view, and of each of its members.
+/// The most bytes of [`Later`] fields that a node accepts in a view, and in each of its members.
 const LATER_BYTES_MAX: usize = 4_096;
 
-/// Reads what later releases add to a struct that all nodes store, and refuses it if it is long.
+/// Deserializes the unknown fields of a struct that all nodes store, and rejects them above the
+/// size limit.
 pub(in super::super) fn short<'de, D: Deserializer<'de>>(from: D) -> Result<Later, D::Error> {
     let later = Later::deserialize(from)?;
     if later.len() > LATER_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! Reads values in the form that `growing.rs` describes.
+//! The deserializer of the extensible codec. `growing.rs` describes the format.
 
 use std::mem::take;
 
@@ -11,10 +11,10 @@ use serde::forward_to_deserialize_any;
 use super::error::Error;
 use super::later::LATER;
 
-/// Reads one value.
+/// Deserializes one value.
 pub(super) struct Reader<'de> {
     rest: &'de [u8],
-    /// Whether the value ends with the bytes. A struct has no length then.
+    /// Whether the value ends with the input. A struct has no length prefix then.
     is_last: bool,
 }
 
@@ -26,7 +26,7 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// The bytes that are left.
+    /// The unread bytes.
     pub(super) fn rest(self) -> &'de [u8] {
         self.rest
     }
@@ -69,7 +69,7 @@ impl<'de> Reader<'de> {
         usize::try_from(self.number()?).map_err(|_| Error::Malformed)
     }
 
-    /// Takes a length, and as many bytes.
+    /// Takes a length prefix, and that many bytes.
     #[inline]
     pub(super) fn with_length(&mut self) -> Result<&'de [u8], Error> {
         let length = self.count()?;
@@ -78,7 +78,7 @@ impl<'de> Reader<'de> {
         Ok(own)
     }
 
-    /// Reads so many values.
+    /// Reads `count` values.
     #[inline]
     fn parts<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value, Error> {
         self.is_last = false;
@@ -88,7 +88,7 @@ impl<'de> Reader<'de> {
         })
     }
 
-    /// Reads the fields of a struct, as many as there are.
+    /// Reads as many fields of a struct as the input has.
     fn fields<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         let own = match self.is_last {
             true => take(&mut self.rest),
@@ -102,10 +102,10 @@ impl<'de> Reader<'de> {
     }
 }
 
-/// The values in a list, a tuple or a struct.
+/// The elements of a list, a tuple or a struct.
 struct Parts<'r, 'de> {
     reader: &'r mut Reader<'de>,
-    /// How many are left. None: as many as there are bytes.
+    /// How many elements are left. None: they continue to the end of the input.
     left: Option<usize>,
 }
 
@@ -128,7 +128,7 @@ impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        // Each value has a byte at least.
+        // Each value takes at least one byte.
         Some(self.left?.min(self.reader.rest.len()))
     }
 }
@@ -249,7 +249,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
                 visitor.visit_enum(Variant(self, index))
             }
             _ => {
-                // Nobody knows where it ends.
+                // The length of an unknown variant is unknown, so nothing after it can be read.
                 self.rest = &[];
                 Err(Error::NotKnown)
             }
@@ -261,7 +261,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 }
 
-/// A variant, and its number.
+/// A variant and its index.
 struct Variant<'r, 'de>(&'r mut Reader<'de>, u32);
 
 impl<'r, 'de> EnumAccess<'de> for Variant<'r, 'de> {

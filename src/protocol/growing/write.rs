@@ -1,4 +1,4 @@
-//! Writes values in the form that `growing.rs` describes.
+//! The serializer of the extensible codec. `growing.rs` describes the format.
 
 use std::mem::take;
 
@@ -7,12 +7,12 @@ use serde::ser::{self, Impossible, Serialize, Serializer};
 use super::error::Error;
 use super::later::LATER;
 
-/// Writes one value.
+/// Serializes one value.
 pub(super) struct Writer<'a> {
     to: &'a mut Vec<u8>,
-    /// Whether the value ends with the bytes. A struct needs no length then.
+    /// Whether the value ends the output. A struct needs no length prefix then.
     is_last: bool,
-    /// Whether the bytes that come next are those of a [`Later`](super::Later), which have no length.
+    /// Whether the next bytes belong to a [`Later`](super::Later), and so get no length prefix.
     is_later: bool,
 }
 
@@ -25,7 +25,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Begins a value that has others, of which none is the last one of the bytes.
+    /// Begins a compound value. None of its elements counts as ending the output.
     fn parts(&mut self) -> Parts<'_, 'a> {
         self.is_last = false;
         Parts {
@@ -48,7 +48,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The bytes of a number, and how many there are.
+/// The varint encoding of a number, and its length.
 fn digits(mut number: u64) -> ([u8; 10], usize) {
     let (mut digits, mut last) = ([0; 10], 0);
     while number > 0x7f {
@@ -69,7 +69,8 @@ fn number(mut number: u64, to: &mut Vec<u8>) {
     to.push(number as u8);
 }
 
-/// Writes the length of what follows into the `room` bytes at `at`. If it needs more or fewer, what follows is moved.
+/// Writes the length of the following bytes into the `room` bytes reserved at `at`. If the length
+/// needs more or fewer bytes, the following bytes are shifted.
 fn set_length(to: &mut Vec<u8>, at: usize, room: usize) {
     let length = to.len() - at - room;
     if room == 1 && length <= 0x7f {
@@ -83,8 +84,8 @@ fn set_length(to: &mut Vec<u8>, at: usize, room: usize) {
     }
 }
 
-/// Appends what `write` writes, after its length, so that [`next`](super::next) finds its end. `about` is how long it may be: a bad
-/// guess costs time alone.
+/// Appends the output of `write` with a length prefix, so that [`next`](super::next) finds its end.
+/// `about` is the estimated length: a bad estimate only costs time.
 ///
 /// # Errors
 /// `write` fails.
@@ -101,12 +102,12 @@ pub fn with_length(
     Ok(())
 }
 
-/// What a list, a tuple or a struct has.
+/// Serializes the elements of a list, a tuple or a struct.
 pub(super) struct Parts<'w, 'a> {
     writer: &'w mut Writer<'a>,
-    /// Where the length belongs, if it is a struct with one.
+    /// The offset of the length prefix, if this is a struct that has one.
     length_at: Option<usize>,
-    /// How many fields before the next one have their default, and are not written yet.
+    /// How many preceding fields were skipped as defaults, and are not written yet.
     left_out: usize,
 }
 
@@ -115,8 +116,8 @@ impl Parts<'_, '_> {
         part.serialize(&mut *self.writer)
     }
 
-    /// Adds a field behind those that were left out. If it has any bytes, a zero stands before them for each of
-    /// those, which is its default.
+    /// Adds a field after skipped ones. If it produces any bytes, each skipped field is written
+    /// before it as a zero, which is its default.
     fn add_after_gap<T: Serialize + ?Sized>(&mut self, field: &T) -> Result<(), Error> {
         let at = self.writer.to.len();
         self.writer.to.resize(at + self.left_out, 0);

@@ -1,4 +1,4 @@
-//! Tests the credits for growth, the estimate of a failover, and the gauge.
+//! Tests the credits for growth, the failover estimate, and the gauge.
 
 use super::*;
 use crate::protocol::site::Site;
@@ -10,7 +10,7 @@ fn id(number: usize) -> NodeId {
     NodeId::new(format!("n{number}@h"), 1)
 }
 
-/// A member that stores so many bytes, and takes nothing else.
+/// A member that stores this many bytes, and uses no other memory.
 fn usage(stored: u64) -> Usage {
     Usage {
         sample: 1,
@@ -40,7 +40,7 @@ fn ledger(usages: &[Usage]) -> Ledger {
     ledger
 }
 
-/// A key whose records are on that member, or are not.
+/// A key that has a record on `member`, or has none, as `is_there` selects.
 fn key(ledger: &Ledger, member: usize, is_there: bool) -> Key {
     let mut keys = (0..).map(|it: u32| Key::new(Kind(1), it.to_string()));
     let is_it = |key: &Key| ledger.placement.is_top(key, 1, &id(member)) == is_there;

@@ -1,16 +1,19 @@
-//! The backup of a running server: its encoded state, its timers, and its memory of requests. The part writes it to the
-//! keepers, and after a crash nothing else is left of the server.
+//! The backup of a running actor: its serialized state, its timers and its dedup window. The shard
+//! replicates it to the keepers, and after a crash nothing else is left of the actor.
 //!
-//! Rule: **What a server writes** (retries).
+//! Rule: **Commit** (retries).
 //!
-//! A change, the reply that tells of it, and the end of the timer that caused it go into one version. So wherever the server lives next, it
-//! has all three or none. A failure is a reply like any other, so that no late copy of a failed request is carried out.
+//! A change, its reply, and the end of the timer that caused it are committed atomically in one
+//! version. So wherever the actor runs next, it has all three or none. A failure is a reply like
+//! any other, so that no late duplicate of a failed request is executed.
 //!
-//! A request that changed nothing, and whose client gave no id, makes no version: only the running server remembers it, and hands that
-//! over in its [`LastWords`]. The keepers need not know it. If its node is lost, the node that asked sends the request again, and ignores
-//! the answer to the first copy. For the same reason, a long reply to such a request is not remembered at all.
+//! A request that changed nothing, and whose client gave no id, makes no version. Only the running
+//! actor remembers it, and hands it over in its [`LastWords`]. The keepers do not need it: if the
+//! owner is lost, the requesting node retransmits the request, and ignores the answer to the first
+//! attempt. For the same reason, a long reply to such a request is not remembered at all.
 //!
-//! This file touches nothing else. Its functions take the time since 1970 as `now_ms`, and call that only if they need it.
+//! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
+//! call it only if they need it.
 
 use smol_str::SmolStr;
 
@@ -23,26 +26,26 @@ use super::super::snapshot::{self, BACKUP_BYTES_MAX, Content, Snapshot, Snapshot
 use super::requests;
 use super::schedule::{Rung, Schedule, TimerChange};
 
-/// From so many bytes on, a state shares the memory of its encoded backup.
+/// From this size in bytes, a state shares the memory of its serialized backup.
 const SHARED_FROM: usize = 1_024;
 
-/// The backup of one running server.
+/// The backup of one running actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Backup {
     ring: Ring,
-    /// The encoded state. None if no call has succeeded since the server was created or deleted.
+    /// The serialized state. None if no call has succeeded since the actor was created or deleted.
     state: Option<Blob>,
-    /// Only a server with a state has timers.
+    /// Only an actor with a state has timers.
     timers: Schedule,
-    /// What a node of a later release has written beside the state.
+    /// Unknown fields that a node of a later release has written beside the state.
     later: Later,
-    /// What became of the first timer, if the request in hand rings it.
+    /// The outcome of the first timer, if the current request fires it.
     rung: Option<Rung>,
-    /// The version, as the part will count it.
+    /// The version, as the shard will count it.
     ver: u64,
-    /// Whether the ring has requests that the part has not been told of. They changed nothing.
+    /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
     is_ahead: bool,
-    /// How many replies the ring keeps.
+    /// How many replies the dedup window keeps.
     ring_len: u8,
     planted: Planted,
 }
@@ -50,41 +53,44 @@ pub struct Backup {
 /// The change that a request made to the state.
 #[derive(Debug)]
 pub enum Change {
-    /// The state is as before.
+    /// The state is unchanged.
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is gone, and its timers with it.
+    /// The state is deleted, and its timers with it.
     Deleted,
 }
 
-/// What a server knows of a request that its handler must not get again.
+/// What an actor knows about a duplicate request, which must not reach its handler again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Retry {
     /// The request got this reply.
     Replied(Blob),
-    /// The request was carried out, and its reply is forgotten.
+    /// The request was executed, and its reply is evicted.
     CarriedOut,
-    /// The request failed, and the reason is forgotten.
+    /// The request failed, and the reason is evicted.
     Failed,
-    /// The request may have been carried out.
+    /// The request may have been executed.
     Unknown,
 }
 
 /// How a request failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// A retry hears of the same failure.
+    /// A retry gets the same failure.
     Final,
-    /// The handler could not reach another server. A client's retry is carried out. If a timer made the request, it rings again.
+    /// A transient failure: the handler could not reach another actor. A client's retry is
+    /// executed. If a timer made the request, it fires again.
     Passing,
-    /// The cluster has no memory for the change. A client's retry is carried out, and a timer stays due, however long that takes.
+    /// The cluster has no memory for the change. A client's retry is executed, and a timer stays
+    /// due, however long that takes.
     NoRoom,
-    /// The server crashed, and ends now.
+    /// The actor crashed, and stops now.
     Crash,
 }
 
-/// The backup of a server that is about to end, with the requests that made no version.
+/// The final snapshot of an actor that is about to stop. It includes the requests that made no
+/// version.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LastWords {
     pub(super) ver: u64,
@@ -92,10 +98,10 @@ pub struct LastWords {
 }
 
 impl Backup {
-    /// Decodes the backup of the version `ver`. That of a new server is empty.
+    /// Deserializes the backup of version `ver`. The backup of a new actor is empty.
     ///
     /// # Errors
-    /// The bytes are no backup.
+    /// The bytes are not a valid backup.
     pub fn read(data: &[u8], ver: u64) -> Result<Self, String> {
         let Snapshot {
             ring,
@@ -124,7 +130,8 @@ impl Backup {
         })
     }
 
-    /// Lets a large state share the memory of `data`, the encoded form of this backup. The shard keeps that anyway.
+    /// Lets a large state share the memory of `data`, the serialized form of this backup, which the
+    /// shard keeps anyway.
     pub fn share(&mut self, data: &Blob) {
         if data.len() >= SHARED_FROM {
             self.state = snapshot::state(data).map(|state| data.slice(state));
@@ -139,7 +146,7 @@ impl Backup {
             Change::State(state) => state.len(),
             Change::Deleted => return 0,
         };
-        // A timer that has fired makes room for the state. The time has no bearing on the weight.
+        // A timer that has fired makes room for the state. The time does not affect the size.
         let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
         let next = counts.then(|| self.timers.after(self.rung, timers.to_vec(), 0));
         let next = next.and_then(Result::ok);
@@ -147,7 +154,7 @@ impl Backup {
         (after + of_timers.1).saturating_sub(before + of_timers.0)
     }
 
-    /// For checks: lets the server remember fewer replies, and breaks a rule on purpose.
+    /// For checks: shrinks the dedup window, and plants defects.
     #[must_use]
     pub fn for_checks(self, ring_len: u8, planted: Planted) -> Self {
         Self {
@@ -157,20 +164,21 @@ impl Backup {
         }
     }
 
-    /// The encoded state. None if no call has succeeded since the server was created or deleted.
+    /// The serialized state. None if no call has succeeded since the actor was created or deleted.
     pub fn state(&self) -> Option<&Blob> {
         self.state.as_ref()
     }
 
-    /// The version, as the part will count it.
+    /// The version, as the shard will count it.
     pub fn ver(&self) -> u64 {
         self.ver
     }
 
-    /// What the server knows of a request. None if the handler must get it.
+    /// Deduplicates a request: returns what is known of an earlier attempt, or None if the handler
+    /// must run.
     pub fn of_retry(&self, request: &Request) -> Option<Retry> {
         let ids = request.ids();
-        // A passing failure is remembered under the id of its node alone.
+        // A transient failure is remembered only under the id from the node.
         let of_node = || ids.id.and(ids.once).map(|_| Ids { once: None, ..ids });
         self.known(ids).or_else(|| self.known(of_node()?))
     }
@@ -180,14 +188,15 @@ impl Backup {
         self.timers.all()
     }
 
-    /// The names of the timers whose time has come by `now_ms`, without the one that the request in hand rings.
+    /// The names of the timers that are due at `now_ms`, except the one that the current request
+    /// fires.
     pub fn overdue(&self, now_ms: u64) -> Vec<SmolStr> {
         let others = self.timers().iter().skip(self.rung.is_some().into());
         let due = others.filter(|it| it.time() <= now_ms && !it.name.is_empty());
         due.map(|it| it.name.clone()).collect()
     }
 
-    /// The timer that a request rings, unless it has rung already.
+    /// The timer that a request fires, unless it has already fired.
     pub fn due_timer(&mut self, request: &Request) -> Option<&Timer> {
         let call = request.condemned().map_or(request.call(), |(_, call)| call);
         let timer =
@@ -196,24 +205,27 @@ impl Backup {
         timer
     }
 
-    /// Whether the request in hand fires a timer.
+    /// Whether the current request fires a timer.
     pub fn is_timer_firing(&self) -> bool {
         self.rung.is_some()
     }
 
-    /// Ends the timer that is due, or its round, since the handler gets its call now. The next backup says so, even if the handler fails.
+    /// Ends the due timer, or its current round, since the handler is about to run. The next backup
+    /// records that, even if the handler fails.
     pub fn end_timer(&mut self) {
         if self.rung.is_some() && !self.planted.has(Defect::TimerKept) {
             self.rung = Some(Rung::Handled);
         }
     }
 
-    /// Ends the timer that a condemned request would ring. No handler gets its call any more.
+    /// Ends the timer that a quarantined request would fire. Its call never reaches a handler
+    /// again.
     pub fn skip_timer(&mut self, request: &Request) {
         let blamed = request
             .condemned()
             .and_then(|(_, call)| requests::time_of(call));
-        // A late copy must not end the next timer. Only a home of 0.2.2 names no exact time.
+        // A late duplicate must not end the next timer. Only a home of release 0.2.2 sends no exact
+        // time.
         let is_blamed = |timer: &&Timer| Some(timer.due) == blamed || request.made_ms == 0;
         self.rung = self
             .due_timer(request)
@@ -221,18 +233,19 @@ impl Backup {
             .map(|_| Rung::Condemned);
     }
 
-    /// The cast by which the server rings its next named timer, after `request` has rung one and made a version. The home would ring only
-    /// one in a tick. The time of these casts does not advance, so they come to an end.
+    /// The cast with which the actor fires its next named timer, after `request` has fired one and
+    /// made a version. The home alone would fire only one per tick. The time of these casts does
+    /// not advance, so the chain terminates.
     pub fn next_ring(&self, request: &Request) -> Option<Request> {
         requests::time_of(request.call())?;
         let next = self.timers().first().filter(|it| !it.name.is_empty())?;
         (next.due <= request.made_ms).then(|| requests::timer(next.due, request.made_ms))
     }
 
-    /// Remembers the reply and the new state. Returns the new version of the backup, if there is one.
+    /// Commits the reply and the new state. Returns the new version of the backup, if there is one.
     ///
     /// # Errors
-    /// The backup would be too large, or have too many timers; nothing changed.
+    /// The backup would be too large, or have too many timers. Nothing has changed.
     pub fn write(
         &mut self,
         request: &Request,
@@ -244,7 +257,7 @@ impl Backup {
         self.record(request, reply, change, timers, false, now_ms)
     }
 
-    /// Remembers a request that changed nothing, but makes no version for the id of its client.
+    /// Remembers a request that changed nothing, without making a version for the id of its client.
     pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
         if self.ring.is_aging() {
             self.ring.pass(now_ms());
@@ -254,15 +267,17 @@ impl Backup {
         self.is_ahead = true;
     }
 
-    /// By how many bytes this reply would grow the dedup window, where it may replace others. This copies the window.
+    /// By how many bytes this reply would grow the dedup window, where it may evict others. This
+    /// copies the window.
     pub fn growth_by_reply(&self, request: &Request, reply: &[u8]) -> usize {
         let mut ring = self.ring.clone();
         ring.remember(request.ids(), reply, self.ring_len.into());
         ring.weight_with(0).saturating_sub(self.ring.weight_with(0))
     }
 
-    /// Remembers that a request failed with this reply. Returns the new version of the backup, if there is one. If the backup has no room
-    /// for the reply, a copy of the request is carried out.
+    /// Remembers that a request failed with this reply. Returns the new version of the backup, if
+    /// there is one. If the backup has no room for the reply, a duplicate of the request will be
+    /// executed.
     pub fn fail(
         &mut self,
         request: &Request,
@@ -273,7 +288,7 @@ impl Backup {
         let ends = matches!(failure, Failure::Crash);
         let mut request = request.clone();
         if let Failure::Passing = failure {
-            // The client may retry, but no copy of this try may be carried out.
+            // The client may retry, but no duplicate of this attempt may be executed.
             request.once = false;
             self.rung = self.rung.map(|_| Rung::Unfinished);
         } else if let Failure::NoRoom = failure {
@@ -287,8 +302,9 @@ impl Backup {
         written.ok().flatten()
     }
 
-    /// What the part must hear before the server ends: requests that made no version, or that the time of some ids is over. A server at
-    /// rest may never be asked again, and must not keep these ids for ever.
+    /// The final snapshot, if the shard needs one before the actor stops: some requests made no
+    /// version, or some ids may have expired. A passivated actor may never be called again, and
+    /// must not keep expired ids for ever.
     pub fn last_words(&self, now_ms: impl Fn() -> u64) -> Option<LastWords> {
         let data = if self.ring.is_aging() {
             let mut ring = self.ring.clone();
@@ -313,7 +329,8 @@ impl Backup {
         }
     }
 
-    /// As [`write`](Self::write). If the server is about to `end`, all that it remembers makes a version.
+    /// Like [`write`](Self::write). If the actor is about to `end`, everything that it remembers
+    /// goes into a version.
     fn record(
         &mut self,
         request: &Request,
@@ -325,7 +342,8 @@ impl Backup {
     ) -> Result<Option<Blob>, String> {
         let mut schedule = None;
         if self.rung.is_some() || !timers.is_empty() {
-            // If our clock is behind that of the home, the home would ring the next round at once.
+            // If our clock is behind the home's, the home would otherwise fire the next round at
+            // once.
             let now_ms = now_ms().max(self.rung.map_or(0, |_| request.made_ms));
             let next = self.timers.after(self.rung, timers, now_ms)?;
             schedule = (next != self.timers).then_some(next);
@@ -373,7 +391,7 @@ impl Backup {
         Ok(Some(data))
     }
 
-    /// Encodes the backup, with this memory of requests.
+    /// Serializes the backup with this dedup window.
     fn encode(&self, ring: &Ring) -> Result<Blob, String> {
         let content = match (&self.state, self.timers.unnamed()) {
             (None, _) => Content::Nothing,
@@ -400,7 +418,7 @@ mod tests {
     use crate::protocol::ring::Issuer;
     use crate::protocol::types::{NodeId, RequestId};
 
-    /// Remembers a request with this id of a client, which changes the state.
+    /// Commits a request with this client id, which changes the state.
     fn note(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
         let request = call::of_encoded(RequestId(id), b"");
         let change = Change::State(Blob::from(&id.to_le_bytes()));
@@ -409,7 +427,8 @@ mod tests {
         request
     }
 
-    /// The backup of a server that has forgotten the replies to its first two requests, and these requests.
+    /// The backup of an actor that has evicted the replies to its first two requests, and those
+    /// requests.
     fn called_often() -> (Backup, [Request; 2]) {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         let answer = call::answered(&5).expect("it is written");
@@ -431,7 +450,7 @@ mod tests {
     #[test]
     fn a_server_forgets_the_ids_of_clients_with_time_also_when_it_goes_to_rest() {
         let (mut backup, [request, _]) = called_often();
-        // As if its latest call had been long ago.
+        // As if the latest call had been long ago.
         backup.ring.pass(1);
         let LastWords { data, ver } = backup
             .last_words(clock::now_ms)
@@ -442,7 +461,7 @@ mod tests {
         assert!(awake.is_aging());
         awake.pass(clock::now_ms());
         assert_eq!(awake, rested.ring);
-        // The entries stay, so only they tell of a retry now.
+        // The entries stay, and only they identify a retry now.
         let known = rested.ring.judge(request.ids(), Planted::NONE);
         assert_eq!(known, Known::New);
         note(&mut rested, 100, b"");
@@ -482,7 +501,7 @@ mod tests {
                 0 => call::without_id(b""),
                 _ => call::of_encoded(RequestId(n as u128), b""),
             };
-            // Of the clients of another node.
+            // These requests come from the clients of another node.
             request.id = (n % 4 < 2).then(|| issuer.issue());
             let timer = Timer::new(n as u64, 1, Blob::EMPTY);
             let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);

@@ -1,10 +1,12 @@
-//! Holds back what a handler says to other servers, so that none of them hears of a change that can still be lost.
+//! Holds back a handler's casts and calls to other actors (output commit), so that no actor
+//! observes a change that can still be lost.
 //!
 //! Rule: **Casts** (casts and timers).
 //!
-//! The casts of a handler wait until all keepers have the state that the handler left behind, and the node has a lease. A handler that is
-//! about to call another server waits in the same way for the state that it began with. If the node gives the actor up meanwhile, its casts are
-//! dropped: nobody knows whether the change was backed up. This file only reads the engine.
+//! The casts of a handler wait until all keepers have the state that the handler produced, and the
+//! node has a lease. A handler that is about to call another actor waits in the same way for the
+//! state that it started with. If the node gives up the actor meanwhile, its casts are dropped,
+//! since it is unknown whether the change was backed up. This file only reads the engine.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,29 +15,31 @@ use super::super::engine::Engine;
 use super::super::types::{Epoch, Key};
 use super::effect::{Cast, Effect};
 
-/// For how many handlers a part holds something back. The casts of further ones are dropped, and their calls fail.
+/// Load shedding: for how many handlers a shard holds output back. The casts of further handlers
+/// are dropped, and their calls fail.
 const HANDLERS_MAX: usize = 10_000;
 
-/// What waits in one part.
+/// The casts and handlers that are held back in one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Casts {
-    /// By server, and for each server in the order of its handlers.
+    /// Ordered by actor, and for each actor in the order of its handlers.
     waiting: BTreeMap<(Key, u64), Unbacked>,
 }
 
-/// What waits until a version of a server is backed up.
+/// Output that waits until a version of an actor is backed up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Unbacked {
     gen_: Epoch,
     ver: u64,
-    /// The casts of the handler that left this version behind.
+    /// The casts of the handler that produced this version.
     casts: Vec<Cast>,
-    /// The token of the handler that began with this version.
+    /// The token of the handler that started with this version.
     handler: Option<u64>,
 }
 
 impl Casts {
-    /// Takes what a handler of `key` wants to say. It leaves at once if it may, and nothing of that server waits before it.
+    /// Holds the output of a handler of `key`. It is released at once if it is safe and no earlier
+    /// output of that actor is held.
     pub(super) fn hold(
         &mut self,
         key: Key,
@@ -56,7 +60,7 @@ impl Casts {
         }
     }
 
-    /// Lets go all that may leave now.
+    /// Releases all output that is safe now.
     pub(super) fn release(
         &mut self,
         engine: &Engine,
@@ -67,7 +71,7 @@ impl Casts {
             .retain(|(key, _), it| !it.try_to_end(key, engine, leased, effects));
     }
 
-    /// Lets go what one server may say now.
+    /// Releases the output of one actor that is safe now.
     pub(super) fn release_of(
         &mut self,
         key: &Key,
@@ -85,7 +89,7 @@ impl Casts {
         }
     }
 
-    /// Drops all casts, and tells the handlers that wait.
+    /// Drops all casts, and fails the waiting handlers.
     pub(super) fn abandon(self, effects: &mut VecDeque<Effect>) {
         effects.extend(self.waiting.values().filter_map(Unbacked::in_vain));
     }
@@ -94,12 +98,12 @@ impl Casts {
         self.waiting.is_empty()
     }
 
-    /// Whether something of this server waits.
+    /// Whether any output of this actor is held.
     pub(super) fn has(&self, key: &Key) -> bool {
         self.last_of(key).is_some()
     }
 
-    /// The last place in the queue of a server.
+    /// The last position in the queue of an actor.
     fn last_of(&self, key: &Key) -> Option<u64> {
         let ((of, place), _) = self.waiting.range(..=(key.clone(), u64::MAX)).next_back()?;
         (of == key).then_some(*place)
@@ -107,7 +111,7 @@ impl Casts {
 }
 
 impl Unbacked {
-    /// The casts of a handler that left this version behind.
+    /// The casts of a handler that produced this version.
     pub(super) fn casts(gen_: Epoch, ver: u64, casts: Vec<Cast>) -> Self {
         Self {
             gen_,
@@ -117,7 +121,7 @@ impl Unbacked {
         }
     }
 
-    /// A handler that began with this version.
+    /// A handler that started with this version.
     pub(super) fn handler(gen_: Epoch, ver: u64, token: u64) -> Self {
         Self {
             handler: Some(token),
@@ -157,7 +161,8 @@ mod tests {
     use super::super::{Input, Leased, requests};
     use super::*;
 
-    /// A handler that left this version behind casts one call. Returns the effect that sends it, and the effects now.
+    /// A handler that produced this version casts one call. Returns the effect that would send it,
+    /// and the immediate effects.
     fn cast(pair: &mut Pair, ver: u64) -> (Effect, Vec<Effect>) {
         let cast = Cast {
             key: pair.key.clone(),

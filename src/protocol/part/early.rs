@@ -1,9 +1,9 @@
-//! Keeps frames of another cluster, perhaps the one that is about to admit this node.
+//! Buffers frames from another cluster, which may be about to admit this node.
 //!
 //! Rule: **Early frames** (frames).
 //!
-//! Such a frame is read, and acknowledged, when a view of its cluster is installed. Beyond the limits it is dropped, and its sender sends
-//! the messages again that still matter.
+//! Such a frame is read and acknowledged when a view of its cluster is installed. Frames beyond the
+//! limits are dropped, and their sender retransmits the messages that are still needed.
 
 use std::convert::Infallible;
 
@@ -13,10 +13,10 @@ use super::super::growing::NotKnown;
 use super::super::types::{ClusterId, Epoch, Key, NodeId};
 use super::frame::{Arrived, Head, Read};
 
-/// The most frames that wait.
+/// The most frames that are buffered.
 const FRAMES_MAX: usize = 16;
 
-/// The most bytes that their messages count.
+/// The size limit of the buffered messages, in bytes.
 const BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
 /// The frames that wait for a view.
@@ -51,10 +51,10 @@ enum Owned {
 }
 
 impl Early {
-    /// Keeps a frame if there is room.
+    /// Buffers a frame if there is room.
     ///
     /// # Errors
-    /// A message cannot be read. The whole frame is dropped.
+    /// A message cannot be deserialized. The whole frame is dropped.
     pub(super) fn keep<'a, E>(
         &mut self,
         frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
@@ -86,7 +86,7 @@ impl Early {
         Ok(())
     }
 
-    /// Takes out all frames, the oldest first.
+    /// Takes all buffered frames, oldest first.
     pub(super) fn take(&mut self) -> Vec<EarlyFrame> {
         std::mem::take(&mut self.0)
     }

@@ -1,85 +1,92 @@
-//! What a part wants from its driver.
+//! The effects of a shard: the actions that its driver must perform.
 
 use super::super::blob::Blob;
 use super::super::engine::{Answer, Located, Page, Progress, Request};
 use super::super::types::{Epoch, Key, NodeId};
 
-/// A call that nobody waits for.
+/// A fire-and-forget call.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cast {
-    /// The server that gets the call.
+    /// The actor that gets the call.
     pub key: Key,
     /// The call.
     pub request: Request,
 }
 
-/// When a part wants its next input.
+/// When a shard needs its next input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deadline {
-    /// It wants [`Input::Heal`](super::Input::Heal) as soon as nothing else waits: a new view needs more copies, and the peers have room.
+    /// The shard needs [`Input::Heal`](super::Input::Heal) as soon as no other input is pending: a
+    /// new view needs more copies, and the peers have room.
     Now,
-    /// It wants nothing before the next [`Input::Tick`](super::Input::Tick).
+    /// The shard needs nothing before the next [`Input::Tick`](super::Input::Tick).
     Tick,
 }
 
-/// An action that a part wants its driver to carry out. A `token` is that of an input.
+/// An action that the driver must perform for a shard. A `token` comes from an earlier input.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Effect {
     /// Answer a client.
     Answer { token: u64, answer: Answer },
-    /// Tell a client where a server is. None: there is no such server.
+    /// Report the location of an actor to a client. None: the actor does not exist.
     Found { token: u64, found: Option<Located> },
-    /// Give a client the next keys.
+    /// Give a client the next page of keys.
     Listed { token: u64, page: Page },
-    /// Ask for the version of this server again, if clients wait for its changes.
+    /// Ask for the version of this actor again, if clients wait for its changes.
     Changed(Key),
 
-    /// Start a server in the generation `gen_`, in place of any other of its key. [`Backup::read`](super::Backup::read) takes `data` and `ver`.
+    /// Start an actor in generation `gen_`, replacing any other with its key.
+    /// [`Backup::read`](super::Backup::read) takes `data` and `ver`.
     Start {
         key: Key,
         gen_: Epoch,
         ver: u64,
         data: Blob,
     },
-    /// Pass this request to the server, after all earlier ones.
+    /// Pass this request to the actor, after all earlier ones.
     Run {
         key: Key,
         gen_: Epoch,
         request: Request,
     },
-    /// End the server: it lives elsewhere now, or is at rest.
+    /// Stop the actor: it has moved, or is passivated.
     Stop { key: Key, gen_: Epoch },
-    /// Let the server answer reads of the version `ver` by itself, while the node has the lease of the installed view.
+    /// Let the actor answer reads of version `ver` by itself, while the node has the lease of the
+    /// installed view.
     Readable { key: Key, gen_: Epoch, ver: u64 },
-    /// Offer the server for rest now, unless it is busy: it has no state.
+    /// Offer the actor for passivation now, unless it is busy. It has no state.
     Stateless { key: Key, gen_: Epoch },
 
-    /// Make this call as a client inside of the node, through the part of its key, after all earlier casts.
+    /// Make this call as an internal client of the node, through the shard of its key, after all
+    /// earlier casts.
     Cast(Cast),
-    /// Log that the casts of a handler of this server were dropped, since too many wait.
+    /// Log that the casts of a handler of this actor were dropped, since too many are held back.
     CastsDropped(Key),
-    /// Let a handler go on: all keepers have the version that it waited for.
+    /// Resume a handler: all keepers have the version that it waited for.
     BackedUp { token: u64 },
-    /// Tell a handler that it waits in vain: its server lives elsewhere, or too many wait.
+    /// Fail a handler's wait: its actor has moved, or too many handlers are waiting.
     NotBackedUp { token: u64 },
 
-    /// Stop waiting for this peer to acknowledge our last frame.
+    /// Stop waiting for this peer to acknowledge our last frame, which has timed out.
     GaveUp(NodeId),
     /// Send the installed view to this peer, which is in an older epoch.
     ShowView(NodeId),
     /// Ask this peer for its view, which is of a later epoch.
     WantView(NodeId),
-    /// Tell the membership how far the barrier of this epoch is.
+    /// Report the progress of this epoch's barrier to the membership.
     Progress(Epoch, Progress),
-    /// Ask the membership for the view after this epoch, with the same members, so that the records of deleted servers can go.
+    /// Ask the membership for the view after this epoch, with the same members, so that tombstones
+    /// can be dropped.
     Renew(Epoch),
-    /// Give the next part of the node [`Input::Calm`](super::Input::Calm). So a node mostly sends one suspect at a time, and if another node
-    /// dies with it, no other suspect has to be blamed.
+    /// Give the next shard of the node [`Input::Calm`](super::Input::Calm). So a node mostly sends
+    /// one possible poison message at a time, and if that kills another node, no other request has
+    /// to be blamed.
     TurnOver(Epoch),
 
-    /// Log that an invariant of the protocol does not hold: a defect of ours.
+    /// Log that a protocol invariant is violated, which is a bug in statekeeper.
     Broken(String),
-    /// Log that we dropped a message that no correct member sends. The `reason` says what arrived, and what was expected.
+    /// Log that we dropped a message that no correct member sends. `reason` says what arrived and
+    /// what was expected.
     Refused { from: NodeId, reason: String },
 }

@@ -1,9 +1,10 @@
-//! Exchanges messages with the same part of other nodes, many in each frame.
+//! Batching and flow control for the messages between a shard and the same shard on other nodes.
 //!
 //! Rule: **One frame in flight** (frames).
 //!
-//! A frame with requests or copies *asks*: it has a number, and the next such frame waits until the receiver acknowledges this one. So
-//! frames grow with the load, and a single update never waits. This file owns the outboxes, and only reads the engine.
+//! A frame with requests or copies *asks* for an acknowledgement: it has a number, and the next
+//! such frame waits until the receiver acknowledges it (stop-and-wait). So batches grow with the
+//! load, and a single update never waits. This file owns the outboxes, and only reads the engine.
 
 use std::collections::VecDeque;
 
@@ -15,19 +16,22 @@ use super::frame::{FrameWriter, Head};
 use super::outbox::Outbox;
 use super::pace;
 
-/// What a part must know of the links to its peers. The parts of a node share these links, and their frames leave in groups.
+/// What a shard must know about the links to its peers. The shards of a node share these links, and
+/// their frames are sent in groups.
 pub trait Links {
     /// Whether the link can take one more frame.
     fn has_room(&mut self, _peer: &NodeId) -> bool {
         true
     }
 
-    /// Whether the part may send a frame that asks. It may not while frames of other parts wait for their answers.
+    /// Whether the shard may send a frame that asks for an acknowledgement. It may not while frames
+    /// of other shards are unacknowledged.
     fn may_ask(&mut self, _peer: &NodeId) -> bool {
         true
     }
 
-    /// Notes that the part has nothing for a peer that has answered it. The frames of other parts need not wait for this part.
+    /// Records that the shard has nothing for a peer that has acknowledged its frame. The frames of
+    /// other shards need not wait for this shard.
     fn pass(&mut self, _peer: &NodeId) {}
 }
 
@@ -37,13 +41,14 @@ pub struct OpenLinks;
 
 impl Links for OpenLinks {}
 
-/// The outboxes of a part, one for each peer.
+/// The outboxes of a shard, one for each peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Exchange {
     /// Sorted by peer. A list, since there are few peers.
     outboxes: Vec<(NodeId, Outbox)>,
     cursor: Cursor,
-    /// Whether a tick has passed since all frames left. No frame waits longer than that for those of other parts.
+    /// Whether a tick has passed since all frames were sent. No frame waits longer than that for
+    /// the frames of other shards.
     is_overdue: bool,
 }
 
@@ -51,7 +56,8 @@ pub(super) struct Exchange {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Cursor {
     at: usize,
-    /// Whether the link let this outbox ask. That holds for its next frame, too: answers may have filled the last one.
+    /// Whether the link let this outbox ask for an acknowledgement. That also holds for its next
+    /// frame, since answers may have filled the last one.
     may_ask: bool,
 }
 
@@ -95,7 +101,7 @@ impl Exchange {
         None
     }
 
-    /// Counts a tick, and gives up the frames that were not acknowledged in time.
+    /// Counts a tick, and times out the frames that were not acknowledged in time.
     pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
         (self.cursor, self.is_overdue) = (Cursor::default(), true);
         for (peer, outbox) in &mut self.outboxes {
@@ -105,8 +111,8 @@ impl Exchange {
         }
     }
 
-    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and the engine sends the
-    /// messages again that still matter.
+    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and
+    /// the engine retransmits the messages that are still needed.
     pub(super) fn disconnected(&mut self, peer: &NodeId) {
         let mut outboxes = self.outboxes.iter_mut();
         if let Some((_, outbox)) = outboxes.find(|(id, _)| id == peer) {
@@ -114,20 +120,22 @@ impl Exchange {
         }
     }
 
-    /// Drops the versions of a key that were kept for patches, since this node no longer owns it.
+    /// Drops the base versions of a key that were kept for patches, since this node no longer owns
+    /// it.
     pub(super) fn forget_base(&mut self, key: &Key) {
         for (_, outbox) in &mut self.outboxes {
             outbox.forget_base(key);
         }
     }
 
-    /// Whether every peer can take more copies that no client waits for.
+    /// Backpressure on repair: whether the outbox of every peer can take more repair copies.
     pub(super) fn has_room_to_heal(&self) -> bool {
         let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.heals() < pace::AHEAD_MAX;
         self.outboxes.iter().all(has_room)
     }
 
-    /// Clears all outboxes at an install, since their messages belong to the view before.
+    /// Clears all outboxes when a view is installed, since their messages belong to the previous
+    /// view.
     pub(super) fn clear(&mut self) {
         self.outboxes
             .iter_mut()
@@ -155,7 +163,8 @@ impl Exchange {
         outboxes.find_map(|(peer, outbox)| outbox.next_message().map(|msg| (peer.clone(), msg)))
     }
 
-    /// For models: lets each outbox `forget` something, and drops those that are like new then.
+    /// For models: applies `forget` to each outbox, and drops the outboxes that then equal a new
+    /// one.
     pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
         self.cursor = Cursor::default();
         self.outboxes.retain_mut(|(_, outbox)| {
@@ -173,7 +182,7 @@ mod tests {
     use super::*;
     use crate::wire::Frame;
 
-    /// A link that lets a part ask once, or never.
+    /// A link that lets a shard ask for an acknowledgement once, or never.
     struct Once(bool);
 
     impl Links for Once {
@@ -182,7 +191,7 @@ mod tests {
         }
     }
 
-    /// For each frame that leaves: whether it asks.
+    /// For each frame that is sent: whether it asks for an acknowledgement.
     fn frames(pair: &mut Pair, mut link: Once) -> Vec<bool> {
         let next = || {
             Some(

@@ -1,13 +1,14 @@
-//! A frame: many messages from a part to the same part of another node.
+//! A frame: a batch of messages from a shard to the same shard on another node.
 
 use super::super::engine::{Copied, Msg};
 use super::super::growing::NotKnown;
 use super::super::types::{ClusterId, Epoch, Key, KeyRef, NodeId};
 
-/// The most bytes of messages in one frame before the next one is begun. A message may be larger by itself.
+/// The batch size limit: a frame is full at this many bytes of messages. A single message may be
+/// larger.
 pub const FRAME_BYTES: usize = 256 * 1024;
 
-/// A frame of a peer.
+/// A frame received from a peer.
 #[derive(Debug)]
 pub struct Arrived<'a, M> {
     /// The sender.
@@ -16,7 +17,7 @@ pub struct Arrived<'a, M> {
     pub cluster: ClusterId,
     /// The header.
     pub head: Head,
-    /// The messages, each as a [`Read`] or as the reason why it cannot be read.
+    /// The messages, each as a [`Read`] or as its deserialization error.
     pub messages: M,
 }
 
@@ -25,8 +26,8 @@ pub struct Arrived<'a, M> {
 pub struct Head {
     /// The epoch of the messages, and of the acknowledgement in `taken`.
     pub epoch: Epoch,
-    /// The frame's number, if its sender waits for an acknowledgement; 0 otherwise. No two frames to the same life of a node
-    /// have the same number.
+    /// The frame's sequence number if its sender waits for an acknowledgement, and 0 otherwise. No
+    /// two frames to the same incarnation of a node have the same number.
     pub number: u64,
     /// The acknowledgement of a frame that the receiver sent.
     pub taken: Option<Taken>,
@@ -43,13 +44,13 @@ pub enum Read<'a> {
     NotKnown {
         /// The kind and the token of the message.
         what: NotKnown,
-        /// Whether it is a copy to keep, in another form.
+        /// Whether the message is a copy to store, in an unknown form.
         is_copy: bool,
     },
 }
 
 impl<'a> From<&'a Msg> for Read<'a> {
-    /// The message, as its receiver reads it in a frame.
+    /// The message as its receiver reads it from a frame.
     fn from(msg: &'a Msg) -> Self {
         let (Msg::Put {
             key,
@@ -77,7 +78,7 @@ impl<'a> From<&'a Msg> for Read<'a> {
 }
 
 impl Read<'_> {
-    /// The key that the message is about. None if it is about no single key.
+    /// The key that the message is about. None if it is not about a single key.
     pub fn key(&self) -> Option<KeyRef<'_>> {
         match self {
             Self::Copy(key, _) => Some(*key),
@@ -93,13 +94,14 @@ pub trait FrameWriter {
     fn push(&mut self, msg: &Msg);
     /// Appends a Put or a Hold.
     fn copy(&mut self, key: &Key, copied: Copied<'_>);
-    /// Appends a copy in another form. Its receiver counts it among the Puts and Holds, even if it does not know this form.
+    /// Appends a copy in another form. The receiver counts it among the Puts and Holds, even if it
+    /// does not know this form.
     fn push_copy(&mut self, msg: &Msg) {
         self.push(msg);
     }
-    /// How many bytes of messages are in it.
+    /// The size of the messages in bytes.
     fn len(&self) -> usize;
-    /// Whether there are no messages in it.
+    /// Whether the frame has no messages.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -109,7 +111,7 @@ pub trait FrameWriter {
     }
 }
 
-/// A frame that is not encoded, for checks. Each message counts as one byte.
+/// An unserialized frame, for checks. Each message counts as one byte.
 impl FrameWriter for Vec<Msg> {
     fn push(&mut self, msg: &Msg) {
         self.push(msg.clone());
@@ -129,18 +131,19 @@ impl FrameWriter for Vec<Msg> {
 pub struct Taken {
     /// The number of the frame.
     pub number: u64,
-    /// Which of its Puts and Holds the receiver keeps. So a few bytes acknowledge many copies.
+    /// Which of the frame's Puts and Holds the receiver keeps. So a few bytes acknowledge many
+    /// copies.
     pub copies: Copies,
 }
 
 /// Which Puts and Holds of a frame the receiver keeps.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Copies {
-    /// None of them counts: the receiver is in another epoch, or cannot read the frame.
+    /// No copy counts: the receiver is in another epoch, or cannot read the frame.
     Void,
-    /// The receiver keeps all of them, with these exceptions.
+    /// The receiver keeps all copies, with these exceptions.
     Kept {
-        /// The places of the exceptions among the Puts and Holds of the frame, in order.
+        /// The indices of the exceptions among the Puts and Holds of the frame, ascending.
         except: Vec<u32>,
     },
 }

@@ -1,24 +1,28 @@
-//! Remembers who owned a key a moment ago.
+//! The location cache: remembers which node recently owned a key.
 //!
 //! Rule: **Hints** (directory).
 //!
-//! A request goes to that node without a question to the key's home, also while a home that has just joined does not know the owner yet.
-//! A hint may be wrong in any way. The engine follows it only to an active member, and a member that does not own the key asks the home
-//! and names the owner. So a wrong hint costs a detour, and we forget each hint within two periods. This file touches nothing else.
+//! A request goes to that node without asking the key's home, even while a home that has just
+//! joined does not know the owner yet. A hint may be wrong in any way. The engine follows it only
+//! to an active member, and a member that does not own the key asks the home and names the owner.
+//! So a wrong hint only costs extra hops, and each hint expires within two periods. This file
+//! touches no other state.
 
 use super::super::engine::Index;
 use super::super::types::{Key, NodeId, spread};
 
-/// How many ticks of the part one period lasts. At its end, all owners learned before it are forgotten.
+/// Cache expiry: the length of a period in shard ticks. When a period ends, all hints from before
+/// it are evicted.
 const PERIOD_TICKS: u32 = 100;
 
-/// How many owners are remembered from one period. When there are more, the next period begins early.
+/// Cache size: the most hints from one period. Beyond that, the next period begins early.
 const OWNERS_MAX: usize = 16_384;
 
-/// Owners by the hash of the key. If two keys have the same hash, one gets the other's owner: a wrong entry like any other.
+/// Owners by key hash. If two keys collide, one gets the other's owner, which is a wrong hint like
+/// any other.
 type Owners = Index<NodeId>;
 
-/// The owners that one part has heard of.
+/// The hints of one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Hints {
     young: Owners,
@@ -27,13 +31,14 @@ pub(super) struct Hints {
 }
 
 impl Hints {
-    /// The node that owned this key.
+    /// The node that recently owned this key.
     pub(super) fn of(&self, key: &Key) -> Option<&NodeId> {
         let hash = spread(key.hash());
         self.young.get(hash).or_else(|| self.old.get(hash))
     }
 
-    /// Notes where a request was sent. An entry that names this node already is not renewed: the request may have followed it.
+    /// Records where a request was sent. An entry that already names this node is not renewed,
+    /// since the request may have followed that very hint.
     pub(super) fn learn(&mut self, key: &Key, owner: &NodeId) {
         if self.of(key) != Some(owner) {
             if self.young.len() >= OWNERS_MAX {
@@ -43,7 +48,7 @@ impl Hints {
         }
     }
 
-    /// Counts a tick. No period runs while there is no hint.
+    /// Counts a tick. No period runs while there are no hints.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         if self.ticks >= PERIOD_TICKS || self.young.is_empty() && self.old.is_empty() {

@@ -1,4 +1,4 @@
-//! What a driver tells its part.
+//! The inputs that a driver gives its shard.
 //!
 //! Rule: **Lease of one view** (lease).
 //!
@@ -11,8 +11,9 @@ use super::super::view::View;
 use super::backup::LastWords;
 use super::effect::Cast;
 
-/// The view in which the node has a lease right now, if any. The lease counts only while the part has installed that very view: a part
-/// hears of a view later than the membership, and by then another node may own its servers.
+/// The view in which the node has a lease right now, if any. The lease counts only while the shard
+/// has installed that very view: a shard learns of a view later than the membership, and by then
+/// another node may own its actors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leased(Option<(ClusterId, Epoch)>);
 
@@ -30,72 +31,76 @@ impl Leased {
     }
 }
 
-/// An input of a part.
+/// An input of a shard.
 ///
-/// A `token` is the driver's name for somebody who waits: it is used once, and is less than 2^63. `key` and `gen_` name a server, as
-/// [`Effect::Start`](super::Effect::Start) did. The driver drops what comes from a server that has ended since.
+/// A `token` is the driver's id for a waiting caller. It is used once, and is less than 2^63. `key`
+/// and `gen_` identify an actor, as in [`Effect::Start`](super::Effect::Start). The driver drops
+/// inputs from an actor that has stopped since.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
-    /// A client of this node calls a server. `is_inside`: the client is a handler or a cast, which a leaving node still serves.
+    /// A client of this node calls an actor. `is_inside`: the client is a handler or a cast, which
+    /// a leaving node still serves.
     Call {
         token: u64,
         key: Key,
         request: Request,
         is_inside: bool,
     },
-    /// A client asks where a server is.
+    /// A client asks where an actor is.
     Locate { token: u64, key: Key },
-    /// A client wants the next keys of a server type whose hashes are `from` or greater.
+    /// A client asks for the next keys of an actor type whose hashes are `from` or greater.
     List {
         token: u64,
         kind: Kind,
         from: u64,
         selection: Box<Selection>,
     },
-    /// A client gave up. The part forgets its request, unless a server has it.
+    /// A client gave up. The shard drops its request, unless an actor already has it.
     Cancel { token: u64, key: Key },
 
-    /// A server has handled the oldest request that the part gave it. Or it has handled one that came `direct` from a client of this
-    /// node, with the client's token. Such an outcome counts from now on: if the part has given the server up, the call begins anew.
+    /// An actor has handled the oldest request that the shard gave it, or a `direct` one from a
+    /// client of this node, with the client's token. A direct outcome counts only from now on: if
+    /// the shard has given up the actor, the call starts over.
     Ran {
         key: Key,
         gen_: Epoch,
         ran: Ran,
         direct: Option<(u64, Request)>,
     },
-    /// A server has answered a request before its turn, and has changed nothing.
+    /// An actor has answered a request out of turn, and has changed nothing.
     AnsweredEarly {
         key: Key,
         gen_: Epoch,
         request: Request,
         reply: Blob,
     },
-    /// A handler has cast calls, and has left the version `ver` behind. Its `Ran` came before.
+    /// A handler has made casts, and has produced version `ver`. Its `Ran` came earlier.
     Casts {
         key: Key,
         gen_: Epoch,
         ver: u64,
         casts: Vec<Cast>,
     },
-    /// A handler is about to call another server, and waits until all keepers have the version `ver`.
+    /// A handler is about to call another actor, and waits until all keepers have version `ver`.
     AwaitBackup {
         token: u64,
         key: Key,
         gen_: Epoch,
         ver: u64,
     },
-    /// A server is about to be killed, and hands over what only it remembers.
+    /// An actor is about to be killed, and hands over its final snapshot.
     LastWords {
         key: Key,
         gen_: Epoch,
         words: LastWords,
     },
-    /// A server has ended. With `again`, a `Restart` follows. Otherwise the next request starts the server.
+    /// An actor has stopped. With `again`, a `Restart` follows. Otherwise the next request starts
+    /// the actor.
     Exited { key: Key, gen_: Epoch, again: bool },
-    /// The supervisor restarts a server.
+    /// The supervisor restarts an actor.
     Restart { key: Key, gen_: Epoch },
-    /// A server is idle, and may go to rest.
+    /// An actor is idle, and may be passivated.
     Rest {
         key: Key,
         gen_: Epoch,
@@ -104,39 +109,43 @@ pub enum Input {
     /// An actor should move to the member `to`. The shard defers its requests, and the next `Rest` that succeeds completes the move.
     Move { key: Key, gen_: Epoch, to: NodeId },
 
-    /// This is what the members report of their memory now.
+    /// The memory limits that follow from the members' latest reports.
     Room(Box<Room>),
-    /// The node needs the memory of its surplus records. All disks have what the members had at the last such input.
+    /// The node needs the memory of its surplus records. All disks have what the members held at
+    /// the previous such input.
     DropSurplus,
 
-    /// A peer was connected.
+    /// A link to a peer has come up.
     LinkUp,
     /// The link to a peer has ended, and the frames in flight are lost.
     LinkDown(NodeId),
-    /// A frame could not leave, since there is no link to its peer.
+    /// A frame could not be sent, since there is no link to its peer.
     NotSent(NodeId),
 
     /// This view was decided. The nodes in `left` are not in it because they handed over and left.
     Install { view: View, left: Vec<NodeId> },
-    /// The next view goes on from the disks, and this is what the disk of this node has for the part.
+    /// The next view recovers from the disks. These are the shard's records from this node's disk.
     Restore(Box<Stock>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
-    /// This life of the node is over, and the driver has ended all servers. The part forgets everything, and goes on as `me`.
+    /// This incarnation of the node has ended, and the driver has stopped all actors. The shard
+    /// drops all state, and continues as `me`.
     Dissolve { me: NodeId, view: View },
-    /// All parts of the node have completed the barrier of this epoch, and it is this part's turn to send its suspects.
+    /// All shards of the node have completed the barrier of this epoch, and it is this shard's turn
+    /// to send its possible poison messages.
     Calm(Epoch),
     /// The node has a lease again.
     Leased,
-    /// The node does not serve. The part refuses the requests that have not started.
+    /// The node does not serve. The shard refuses the requests that have not started.
     Refuse,
-    /// The node is about to leave. The part takes no new requests from outside.
+    /// The node is about to leave. The shard accepts no new external requests.
     Quiesce,
-    /// All members are about to stop. The part rings no more timers: they ring after the next start.
+    /// A full shutdown begins. The shard fires no more timers; they fire after the next start.
     Mute,
 
-    /// [`TICK_MS`](super::TICK_MS) have passed. `now_ms` is the time since 1970, for the timers of servers.
+    /// [`TICK_MS`](super::TICK_MS) have passed. `now_ms` is the Unix time, for the timers of
+    /// actors.
     Tick { now_ms: u64 },
-    /// The driver has time for background work: see [`Deadline::Now`](super::Deadline::Now).
+    /// The driver has time for background repair: see [`Deadline::Now`](super::Deadline::Now).
     Heal,
 }

@@ -1,17 +1,17 @@
-//! A queue of keys.
+//! A FIFO queue of keys that coalesces duplicates.
 
 use std::collections::VecDeque;
 
 use crate::protocol::engine::Index;
 use crate::protocol::types::{Key, KeyRef};
 
-/// Keys in the order in which they came, each at most once.
+/// Keys in arrival order, each at most once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Keys {
-    /// Also has some keys that were taken out.
+    /// May still contain removed keys (lazy deletion).
     order: VecDeque<Key>,
-    /// The hashes of the queued keys. Of two keys with the same hash, only one is queued. The other is not lost: a part queues
-    /// a key again while something is to be done for it.
+    /// The hashes of the queued keys. Of two keys with the same hash, only one is queued. The other
+    /// is not lost: a shard queues a key again as long as it needs work.
     queued: Index<()>,
 }
 
@@ -50,7 +50,7 @@ impl Keys {
         self.queued.len()
     }
 
-    /// The next keys, and some that were taken out.
+    /// The next keys, possibly including removed ones.
     pub(super) fn ahead(&self) -> impl Iterator<Item = KeyRef<'_>> {
         self.order.iter().map(Key::borrowed)
     }

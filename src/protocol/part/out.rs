@@ -1,4 +1,4 @@
-//! What a part has to say, sorted by where it goes.
+//! The output queues of a shard, by destination.
 
 use std::collections::VecDeque;
 
@@ -8,23 +8,24 @@ use super::effect::Effect;
 use super::exchange::Exchange;
 use super::hints::Hints;
 
-/// The part's own tokens begin here. Those of its driver are lower.
+/// The shard's own tokens begin here. Those of its driver are lower.
 pub(super) const OWN_TOKENS: u64 = 1 << 63;
 
-/// The output of a part. A rule that gets it may send messages, and give the driver effects.
+/// The output of a shard. A rule that is given it may send messages, and emit effects for the
+/// driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Out {
-    /// What waits for peers.
+    /// The messages queued for peers.
     pub(super) exchange: Exchange,
-    /// Where requests went.
+    /// Where requests were forwarded.
     pub(super) hints: Hints,
-    /// What waits for the driver.
+    /// The effects queued for the driver.
     pub(super) effects: VecDeque<Effect>,
     /// The answers to clients, by token. They are frequent, and much smaller than an effect.
     answers: VecDeque<(u64, Answer)>,
     /// The other effects of the engine's current step.
     of_engine: VecDeque<engine::Effect>,
-    /// The most bytes of answers that wait for one peer.
+    /// The most bytes of answers that are queued for one peer.
     bytes_max: usize,
 }
 
@@ -59,7 +60,7 @@ impl Out {
         pop(&mut self.answers).map(|(token, answer)| Effect::Answer { token, answer })
     }
 
-    /// The next effect of the engine that the part must interpret.
+    /// The next effect of the engine that the shard must interpret.
     #[inline]
     pub(super) fn next_of_engine(&mut self) -> Option<engine::Effect> {
         pop(&mut self.of_engine)
@@ -86,7 +87,8 @@ impl Effects for Out {
     }
 }
 
-/// Takes the first item. An empty queue goes back to the beginning of its memory, which is still in the processor's cache.
+/// Takes the first item. An emptied queue restarts at the beginning of its buffer, which is still
+/// in the CPU cache.
 #[inline]
 fn pop<T>(queue: &mut VecDeque<T>) -> Option<T> {
     let first = queue.pop_front()?;

@@ -1,7 +1,8 @@
-//! The messages of a part for one peer. Requests and copies wait while a frame with such messages is in flight, so that frames
-//! grow with the load, and a single update never waits. Answers always leave at once, since the requests that they answer were
-//! limited already. Copies that no client waits for go last, since a new view needs many of them. A frame has only a few more
-//! of these copies than of messages that clients wait for.
+//! The send queue of a shard for one peer, with batching and coalescing. Requests and copies wait
+//! while a frame with such messages is in flight, so batches grow with the load, and a single
+//! update never waits. Answers are always sent at once, since their requests were already limited.
+//! Repair copies, which no client waits for, go last, since a new view needs many of them. A frame
+//! has only a few more repair copies than messages that clients wait for.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,14 +13,15 @@ use super::frame::{Copies, FrameWriter, Head, Taken};
 use super::keys::Keys;
 use super::pace::Pace;
 
-/// After how many ticks we give up a frame in flight: the next one no longer waits for it.
+/// The acknowledgement timeout of a frame, in ticks. After it, the next frame no longer waits.
 const WAITED_MAX: u32 = 20;
 
-/// The most frames to one peer that wait for an acknowledgement: one in flight, and earlier ones that we gave up. If there is
-/// one more, both sides forget the oldest.
+/// The most unacknowledged frames that are tracked per peer: one in flight, and earlier ones that
+/// timed out. Beyond that, both sides forget the oldest.
 const FRAMES_MAX: usize = 4;
 
-/// Names a queued request. While it is queued, a second request with the same name is not needed.
+/// Identifies a queued request, for deduplication: while it is queued, a second one with the same
+/// identity is not needed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 enum Ask {
     Claim(Key),
@@ -32,7 +34,7 @@ impl Ask {
     fn of(msg: &Msg) -> Option<Self> {
         match msg {
             Msg::Claim { key, .. } => Some(Self::Claim(key.clone())),
-            // The first try is always new.
+            // A first attempt is never a duplicate.
             Msg::Forward { token, request, .. } if request.again => Some(Self::Forward(*token)),
             Msg::Locate { token, .. } => Some(Self::Locate(*token)),
             Msg::Inquire { key } => Some(Self::Inquire(key.clone())),
@@ -48,40 +50,40 @@ pub(super) type Sent = (Key, (bool, Epoch, u64));
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Flight {
     number: u64,
-    /// The copies in it, in order.
+    /// The frame's copies, in order.
     copies: Vec<Sent>,
     /// For how many ticks the frame has been in flight.
     waited: u32,
 }
 
-/// The queue towards one peer.
+/// The send queue for one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Outbox {
-    /// The number of the last frame that had one.
+    /// The last sequence number given to a frame.
     number: u64,
-    /// Frames of the peer that we took in and have not acknowledged yet.
+    /// The acknowledgements that we owe for frames received from the peer.
     taken: VecDeque<Taken>,
-    /// Our frames that the peer has not acknowledged yet, the oldest first. The last one is in flight, unless it was given up.
+    /// Our unacknowledged frames, oldest first. The last one is in flight, unless it has timed out.
     flights: VecDeque<Flight>,
-    /// Whether the peer has acknowledged our frame, and this part has not sent another since. Other parts may wait for this
-    /// part.
+    /// Whether the peer has acknowledged our frame, and this shard has not sent another since.
+    /// Other shards may be waiting for this shard.
     expected: bool,
     answers: VecDeque<Msg>,
-    /// The bytes of the answers.
+    /// The size of the queued answers.
     answers_bytes: usize,
     requests: VecDeque<Msg>,
-    /// The names of the messages in `requests`, so that none is queued twice.
+    /// The identities of the messages in `requests`, so that none is queued twice.
     asked: BTreeSet<Ask>,
-    /// Keys whose latest state the peer must get, and clients wait for that.
+    /// Keys whose latest state the peer must get, with clients waiting for that.
     puts: Keys,
-    /// Keys whose latest state the peer must get, but no client waits: these copies heal the cluster.
+    /// Keys whose latest state the peer must get, with no client waiting: the repair copies.
     heals: Keys,
     bases: Bases,
 }
 
 impl Outbox {
-    /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are dropped: the peer asks again for
-    /// what still matters.
+    /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are
+    /// dropped, and the peer retransmits the requests that still matter.
     pub(super) fn push(&mut self, msg: Msg, bytes_max: usize) {
         if msg.is_answer() {
             let bytes = msg.weight();
@@ -94,7 +96,7 @@ impl Outbox {
         }
     }
 
-    /// Notes that the peer must get the latest state of a key; `awaited`: a client waits for that.
+    /// Queues a key whose latest state the peer must get. `awaited`: a client waits for that.
     pub(super) fn copy(&mut self, key: &Key, awaited: bool) {
         if awaited {
             self.heals.remove(key);
@@ -104,17 +106,17 @@ impl Outbox {
         }
     }
 
-    /// The answers that wait, the oldest first.
+    /// The queued answers, oldest first.
     pub(super) fn answers(&self) -> impl Iterator<Item = &Msg> {
         self.answers.iter()
     }
 
-    /// How many keys are queued that no client waits for.
+    /// How many repair copies are queued.
     pub(super) fn heals(&self) -> usize {
         self.heals.len()
     }
 
-    /// Notes that a frame with these copies was sent, which the peer will acknowledge.
+    /// Records that a frame with these copies was sent, and awaits its acknowledgement.
     fn sent(&mut self, number: u64, copies: Vec<Sent>) {
         if self.flights.len() == FRAMES_MAX {
             self.flights.pop_front();
@@ -133,13 +135,14 @@ impl Outbox {
         last.is_some_and(|flight| flight.waited < WAITED_MAX)
     }
 
-    /// Whether other parts may wait until this part sends a frame or passes. The caller must do one of the two now.
+    /// Whether other shards may be waiting for this shard to send a frame or pass. The caller must
+    /// do one of the two now.
     pub(super) fn was_expected(&mut self) -> bool {
         std::mem::take(&mut self.expected)
     }
 
-    /// Notes that the peer acknowledged a frame. Returns the copies in it. An acknowledgement may come after we gave up the
-    /// frame. It counts all the same, since the peer has the copies.
+    /// Records that the peer acknowledged a frame, and returns the frame's copies. An
+    /// acknowledgement that arrives after the timeout still counts, since the peer has the copies.
     pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<Sent> {
         self.expected = true;
         let is_it = |flight: &Flight| flight.number == number || planted.has(Defect::AnyFrame);
@@ -148,7 +151,8 @@ impl Outbox {
         flight.map(|flight| flight.copies).unwrap_or_default()
     }
 
-    /// Notes which copies of a frame the peer keeps. None: it refuses some, or all.
+    /// Records which copies of a frame the peer keeps, as bases for patches. None: it refused some
+    /// or all.
     pub(super) fn keep(&mut self, kept: Option<&[Sent]>) {
         if self.bases.is_empty() {
             return;
@@ -157,7 +161,7 @@ impl Outbox {
             Some(kept) => kept
                 .iter()
                 .for_each(|(key, (_, gen_, ver))| self.bases.keep(key, (*gen_, *ver))),
-            // Perhaps the peer has another version than we believe.
+            // The peer may have another version than we assume.
             None => self.bases = Bases::default(),
         }
     }
@@ -166,7 +170,7 @@ impl Outbox {
         self.bases.forget(key);
     }
 
-    /// Notes that we took in a frame of the peer, which we must acknowledge.
+    /// Records that we received a frame from the peer, and must acknowledge it.
     pub(super) fn owe_ack(&mut self, taken: Taken) {
         if self.taken.len() == FRAMES_MAX {
             self.taken.pop_front();
@@ -174,8 +178,8 @@ impl Outbox {
         self.taken.push_back(taken);
     }
 
-    /// Counts a tick. Returns whether we give up the frame in flight now: the peer dropped it because it lacked our view. Also
-    /// frees the memory of queues that were long and are empty now.
+    /// Counts a tick. Returns whether the frame in flight times out now, as when the peer dropped
+    /// it for lack of our view. Also frees the memory of queues that were long and are empty now.
     pub(super) fn tick(&mut self) -> bool {
         let was_in_flight = self.is_in_flight();
         if was_in_flight && let Some(flight) = self.flights.back_mut() {
@@ -194,8 +198,8 @@ impl Outbox {
         was_in_flight && !self.is_in_flight()
     }
 
-    /// Clears the outbox, since the peer is not connected. When it is connected again, the engine sends the messages again
-    /// that still matter.
+    /// Clears the outbox, since the peer is disconnected. After a reconnect, the engine retransmits
+    /// the messages that are still needed.
     pub(super) fn disconnected(&mut self) {
         *self = Self {
             number: self.number,
@@ -203,8 +207,8 @@ impl Outbox {
         };
     }
 
-    /// Clears the queues: the view has changed, and copies in earlier frames are void. The engine sends the messages again
-    /// that still matter.
+    /// Clears the queues after a view change, which voids the copies in earlier frames. The engine
+    /// retransmits the messages that are still needed.
     pub(super) fn clear(&mut self) {
         for taken in &mut self.taken {
             taken.copies = Copies::Void;
@@ -226,12 +230,12 @@ impl Outbox {
         !self.taken.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
     }
 
-    /// Whether requests or copies wait, and no frame is in flight.
+    /// Whether requests or copies are queued, and no frame is in flight.
     pub(super) fn would_ask(&self) -> bool {
         self.is_waiting() && !self.is_in_flight()
     }
 
-    /// Whether requests or copies wait.
+    /// Whether requests or copies are queued.
     fn is_waiting(&self) -> bool {
         !self.requests.is_empty() || !self.puts.is_empty() || !self.heals.is_empty()
     }
@@ -267,8 +271,8 @@ impl Outbox {
         })
     }
 
-    /// Fills a frame with requests, then with copies that clients wait for, then with some that heal the cluster. Returns the
-    /// copies.
+    /// Fills a frame with requests, then with copies that clients wait for, then with some repair
+    /// copies. Returns the copies.
     fn ask(&mut self, peer: &NodeId, engine: &Engine, frame: &mut impl FrameWriter) -> Vec<Sent> {
         let (mut copies, mut awaited, begun) = (Vec::new(), 0, frame.len());
         while !frame.is_full()
@@ -333,19 +337,19 @@ impl Outbox {
     }
 }
 
-/// What only models need.
+/// Functions that only models need.
 impl Outbox {
     /// The next answer or request, even if a frame is in flight.
     pub(super) fn next_message(&mut self) -> Option<Msg> {
         self.next_answer().or_else(|| self.next_request())
     }
 
-    /// Counts ticks until we give up the frame in flight. Returns whether there was one.
+    /// Counts ticks until the frame in flight times out. Returns whether there was one.
     pub(super) fn give_up(&mut self) -> bool {
         (0..WAITED_MAX).any(|_| self.tick())
     }
 
-    /// Forgets the frames that were sent, and which copies would come first in the next one.
+    /// Forgets the frames that were sent, and the priorities of the queued copies.
     pub(super) fn forget_frames(&mut self) {
         self.number = 0;
         self.flights.clear();

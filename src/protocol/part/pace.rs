@@ -1,30 +1,32 @@
-//! How many copies that no client waits for go into a frame. The cluster should heal soon, and clients should not stop
-//! meanwhile. So a frame has about as many of these copies as messages that clients wait for. Clients then keep about half of a
-//! busy machine, however many they are and wherever the copies go, and a busy node heals no slower. The next copies wait until
-//! the peer has acknowledged this frame.
+//! Throttles repair (re-replication): how many repair copies, which no client waits for, go into a
+//! frame. Repair should finish soon without stalling clients. So a frame has about as many repair
+//! copies as messages that clients wait for. Clients then keep about half of a busy machine,
+//! however many they are and wherever the copies go, and a busy node repairs no slower. The next
+//! copies wait until the peer has acknowledged this frame.
 //!
-//! Rule: **Pace** (frames).
+//! Rule: **Repair pacing** (frames).
 
 use super::frame::FRAME_BYTES;
 
-/// How many more of these copies than awaited messages go into a frame, since there may be few awaited messages.
+/// How many more repair copies than awaited messages go into a frame, since there may be few
+/// awaited messages.
 const BESIDE: usize = 12;
 
-/// How many of these copies go into a frame while no client waits for the part.
+/// The batch size of repair copies while no client waits for the shard.
 const ALONE: usize = 32;
 
-/// While a node leaves, a frame has so many times more of these copies. The node waits for them, and may have only seconds; and on
-/// a busy machine, each frame waits for its turn.
+/// While a node leaves, the two batch sizes above grow by this factor. The node waits for the
+/// copies and may have only seconds, and on a busy machine each frame waits for its turn.
 const HURRY: usize = 8;
 
-/// Any frame has room for this many bytes of these copies.
+/// Every frame has room for this many bytes of repair copies.
 const BYTES_MIN: usize = 32 * 1024;
 
-/// When this many of these copies (one frame) are queued for one peer, the part looks for no more: the copies must still be in
-/// the processor's cache when they are sent.
+/// Backpressure: when this many repair copies (one frame) are queued for one peer, the shard looks
+/// for no more. The copies must still be in the CPU cache when they are sent.
 pub(super) const AHEAD_MAX: usize = ALONE;
 
-/// How many copies that no client waits for go into one frame.
+/// The budget of repair copies for one frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Pace {
     /// At most this many copies.
@@ -34,8 +36,9 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// The pace of a frame with `awaited` messages that clients wait for, which have `bytes` bytes. `is_asked`: clients wait
-    /// for the part, perhaps for nothing in this frame. `hurries`: a node waits for the copies, to leave.
+    /// The budget of a frame that has `awaited` messages, of `bytes` bytes, that clients wait for.
+    /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame. `hurries`:
+    /// a leaving node waits for the copies.
     pub(super) fn beside(awaited: usize, bytes: usize, is_asked: bool, hurries: bool) -> Self {
         let times = if hurries { HURRY } else { 1 };
         let count = if is_asked || awaited > 0 {

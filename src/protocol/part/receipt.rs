@@ -1,10 +1,13 @@
-//! Reads a frame: counts the copies that it acknowledges, passes its messages to the engine, and acknowledges it in turn.
+//! Receives a frame: counts the copies that it acknowledges, passes its messages to the engine, and
+//! queues its own acknowledgement.
 //!
 //! Rule: **Acknowledgements** (frames).
 //!
-//! One acknowledgement covers all copies of a frame, and names those that the receiver did not keep. The receiver keeps copies only if it
-//! is in the epoch that the frame was sent in. The sender counts them only if both are still in that epoch when the answer arrives.
-//! Otherwise it sends the missing copies again under the new view. This file has no state of its own.
+//! One acknowledgement covers all copies of a frame, and lists those that the receiver did not
+//! keep. The receiver keeps copies only if it is in the epoch in which the frame was sent. The
+//! sender counts them only if both are still in that epoch when the acknowledgement arrives.
+//! Otherwise it retransmits the missing copies under the new view. This file has no state of its
+//! own.
 
 use smallvec::SmallVec;
 
@@ -14,10 +17,12 @@ use super::frame::{Arrived, Copies, Read, Taken};
 use super::out::Out;
 use super::outbox::Sent;
 
-/// Handles a frame of the part's own cluster. Calls `on_ack` for each key of which the engine has counted a copy.
+/// Handles a frame from the shard's own cluster. Calls `on_ack` for each key of which the engine
+/// has counted a copy.
 ///
 /// # Errors
-/// Returns the error of the first message that cannot be read. The messages before it count.
+/// Returns the error of the first message that cannot be deserialized. The messages before it have
+/// taken effect.
 pub(super) fn take_in<'a, E>(
     engine: &mut Engine,
     out: &mut Out,
@@ -59,12 +64,13 @@ pub(super) fn take_in<'a, E>(
     read
 }
 
-/// What we note while we read the messages of a frame.
+/// What is collected while the messages of a frame are read.
 #[derive(Default)]
 struct Notes {
-    /// The places of the copies that we do not keep.
+    /// The indices of the copies that we do not keep.
     except: Vec<u32>,
-    /// The keys that a message of their own acknowledges, since their copies had to wait for a view.
+    /// The keys that are acknowledged by a separate message, since their copies had to wait for a
+    /// view.
     acked: Vec<Key>,
 }
 
@@ -134,7 +140,7 @@ fn without_exceptions(mut copies: Vec<Sent>, answer: Copies) -> Option<Vec<Sent>
     if !except.is_sorted_by(|a, b| a < b) {
         return None;
     }
-    // From the last to the first, so that the earlier places stay valid.
+    // Back to front, so that the earlier indices stay valid.
     for place in except.into_iter().rev() {
         if let Ok(place) = usize::try_from(place)
             && place < copies.len()

@@ -1,13 +1,15 @@
-//! The two requests that a part makes or reads itself. All others are opaque to it, and begin with other bytes: see `call.rs`.
+//! The two requests that a shard creates or parses itself: firing a timer, and watching an actor.
+//! All others are opaque to it, and begin with other bytes: see `call.rs`.
 
 use super::super::blob::Blob;
 use super::super::engine::Request;
 use super::super::types::NodeName;
 
-/// Handle the call that the server wanted to get at some time, which follows.
+/// Tag: fire the actor's timer. Its due time follows.
 const TIMER: u8 = 3;
 
-/// Say which version the state has, and tell a node of the next change. The node's name follows.
+/// Tag: reply with the version of the state, and notify a node of the next change. The node's name
+/// follows.
 pub(crate) const WATCH: u8 = 4;
 
 /// A request that has no id, and was never sent.
@@ -18,7 +20,7 @@ pub fn plain(payload: Blob) -> Request {
     }
 }
 
-/// The request to ring the timer that is due at `due_ms`, from a home whose clock says `now_ms`.
+/// The request to fire the timer that is due at `due_ms`, from a home whose clock reads `now_ms`.
 pub fn timer(due_ms: u64, now_ms: u64) -> Request {
     let [a, b, c, d, e, f, g, h] = due_ms.to_le_bytes();
     Request {
@@ -33,7 +35,7 @@ pub fn time_of(call: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(time.try_into().ok()?))
 }
 
-/// The request for the version of a server. `node` wants to hear of the next change.
+/// The request for the version of an actor. It subscribes `node` to the next change.
 pub fn watch(node: &NodeName) -> Request {
     plain([&[WATCH], node.as_str().as_bytes()].concat().into())
 }

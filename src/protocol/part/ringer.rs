@@ -1,9 +1,11 @@
-//! Calls the servers whose timers are due. `engine/timers.rs` says which these are.
+//! Fires timers: calls the actors whose timers are due. `engine/timers.rs` determines which those
+//! are.
 //!
-//! Rule: **Ringing** (casts and timers).
+//! Rule: **Timer firing** (casts and timers).
 //!
-//! The call of a timer is a cast. But if a lost node may have died with the call, the part itself hands it to the engine as a suspect, and
-//! gives it up as any client would. This file asks the engine for due timers, and gives it suspects.
+//! A timer fires as a cast. But if the call may have killed a lost node, the shard itself hands it
+//! to the engine as a possible poison message, and times it out as any client would. This file asks
+//! the engine for due timers, and gives it those requests.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +15,11 @@ use super::effect::{Cast, Effect};
 use super::out::{OWN_TOKENS, Out};
 use super::requests;
 
-/// The calls of timers for which a part waits itself. They are requests of the engine, whose limit bounds them.
+/// The timer calls that a shard itself waits for. They are requests in the engine, so the engine's
+/// limit bounds them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Ringer {
-    /// By token: the server, and for how many ticks the call has waited.
+    /// By token: the actor, and for how many ticks the call has waited.
     open: BTreeMap<u64, (Key, u32)>,
     /// How many tokens were used.
     used: u64,
@@ -24,7 +27,7 @@ pub(super) struct Ringer {
 }
 
 impl Ringer {
-    /// Calls the servers whose time has come, and whose home this node is.
+    /// Calls the actors whose timers are due, and whose home is this node.
     pub(super) fn ring(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
         if self.is_muted {
             return;
@@ -43,12 +46,13 @@ impl Ringer {
         }
     }
 
-    /// Rings no more timers.
+    /// Stops firing timers.
     pub(super) fn mute(&mut self) {
         self.is_muted = true;
     }
 
-    /// Notes an answer. Returns whether it is for a call of the part's own, so that no client waits for it.
+    /// Records an answer. Returns whether it belongs to one of the shard's own calls, so that no
+    /// client waits for it.
     pub(super) fn answered(&mut self, token: u64) -> bool {
         let is_own = token >= OWN_TOKENS;
         if is_own {
@@ -57,7 +61,7 @@ impl Ringer {
         is_own
     }
 
-    /// Counts a tick, and takes the calls that have waited too long. Their timers ring again.
+    /// Counts a tick, and takes the calls that have timed out. Their timers fire again.
     pub(super) fn take_overdue(&mut self, patience_ticks: u32) -> Vec<(u64, Key)> {
         let mut overdue = Vec::new();
         self.open.retain(|token, (key, waited)| {

@@ -1,18 +1,23 @@
-//! The timers of one server, the next one first. They are part of its backup.
+//! The timers of one actor, ordered by due time. They are stored in its backup.
 //!
 //! Rule: **Schedule** (casts and timers).
 //!
-//! No two timers are due in one millisecond, so a request names the timer that it rings by its time. The version that has the changes of the
-//! call also ends the timer, or moves it to its next round. So further requests for it ring nothing, however many the home has sent, and
-//! each round changes the state once. The next round does not depend on the handler, and so survives its failure.
+//! No two timers are due in the same millisecond, so a request identifies the timer that it fires
+//! by its time. The version with the changes of the call also ends the timer, or moves it to its
+//! next round. So duplicate requests fire nothing, however many the home has sent, and each round
+//! changes the state once. The next round does not depend on the handler, and so survives its
+//! failure.
 //!
-//! No timer holds up the others. One that must ring again goes behind those that are due. Of those that want one millisecond, the one
-//! that has waited longest is first, so frequent rounds starve nobody. A new one is never due in the past: it would overtake the others.
+//! No timer blocks the others. A timer that must be retried goes behind those that are due. Of the
+//! timers that want the same millisecond, the one that has waited longest is first, so frequent
+//! rounds starve no other timer. A new timer is never due in the past, since it would overtake the
+//! others.
 //!
-//! `engine/timers.rs` suspects the first timer of each loss since it was due. A timer that has waited behind others says since when it is
-//! the first, and so is not blamed for what happened before.
+//! `engine/timers.rs` treats the first timer as a possible cause of each node loss since it became
+//! due. A timer that has waited behind others records when it became the first, and so is not
+//! blamed for earlier losses.
 //!
-//! This file touches nothing else. All times are milliseconds since 1970.
+//! This file touches no other state. All times are Unix time in milliseconds.
 
 use std::collections::BTreeMap;
 
@@ -21,44 +26,47 @@ use smol_str::SmolStr;
 use super::super::ring::REMEMBERED_MS;
 use super::super::snapshot::Timer;
 
-/// The most timers with names that a server can have: see [`Context::timer`](crate::Context::timer).
+/// The most named timers that an actor can have: see [`Context::timer`](crate::Context::timer).
 pub const TIMERS_MAX: usize = 1_000;
 
-/// For how long a timer rings again if its handler could not reach another server. The ids of the handler's calls count as long.
+/// The retry window of a timer whose handler could not reach another actor. The ids of the
+/// handler's calls are deduplicated for as long.
 const RINGS_MS: u64 = REMEMBERED_MS;
 
-/// By how much a timer is put off.
+/// The retry delay (a fixed backoff) of a timer.
 const PUT_OFF_MS: u64 = 1_000;
 
-/// If a timer is so much further away than it was asked for, a wrong clock has set it.
+/// Tolerance for clock skew: a timer that is this much further away than requested was set by a
+/// wrong clock.
 const WRONG_MS: u64 = 60_000;
 
-/// The most bytes that the numbers and lengths of an encoded timer take.
+/// The most bytes that the numbers and lengths of a serialized timer take.
 const TIMER_BYTES: usize = 66;
 
-/// What a handler does to one timer of its server.
+/// What a handler does to one timer of its actor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TimerChange {
-    /// The handler sets this timer, in place of one with the same name.
+    /// The handler sets this timer, replacing any with the same name.
     Set(Timer),
-    /// The handler ends the timer of this name.
+    /// The handler cancels the timer with this name.
     Cancel(SmolStr),
 }
 
 /// The outcome of the first timer's call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Rung {
-    /// No handler got it, since this release cannot read the call or the state. The timer stays for one that can.
+    /// No handler ran, since this release cannot deserialize the call or the state. The timer stays
+    /// for a release that can.
     Unread,
-    /// The handler got it, and has succeeded or failed.
+    /// The handler ran, and succeeded or failed.
     Handled,
-    /// The handler could not reach another server.
+    /// The handler could not reach another actor.
     Unfinished,
-    /// Nodes died with it. The timer ends, also a repeated one.
+    /// The call is a poison message: nodes died with it. The timer ends, even a repeating one.
     Condemned,
 }
 
-/// The timers of one server, by the time at which they are due. No two have one name.
+/// The timers of one actor, ordered by due time. Their names are unique.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Schedule(Vec<Timer>);
 
@@ -67,7 +75,7 @@ impl Schedule {
     pub(super) fn new(unnamed: Option<Timer>, named: Vec<Timer>) -> Self {
         let mut schedule = Self(named);
         schedule.0.extend(unnamed);
-        // The times stay as the home sees them.
+        // The due times stay as the home sees them.
         schedule.0.sort_by_key(|timer| timer.due);
         schedule.0.shrink_to_fit();
         schedule
@@ -85,8 +93,9 @@ impl Schedule {
         self.0.iter().filter(|timer| !timer.name.is_empty())
     }
 
-    /// The first timer, if a request for the time `due`, made at `now`, rings it. A home of 0.2.2 knows only the timer without a name, and
-    /// sends its own time as `due`. So any later time rings that timer.
+    /// The first timer, if a request for the time `due`, made at `now`, fires it. A home of release
+    /// 0.2.2 knows only the unnamed timer, and sends its own time as `due`. So any later time fires
+    /// that timer.
     pub(super) fn rung_by(&self, due: u64, now: u64) -> Option<&Timer> {
         let first = self.0.first()?;
         (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
@@ -98,7 +107,7 @@ impl Schedule {
         self.0.iter().map(weight).sum()
     }
 
-    /// The schedule after a request, which may have rung the first timer.
+    /// The schedule after a request, which may have fired the first timer.
     ///
     /// # Errors
     /// The handler has set too many timers.
@@ -119,7 +128,7 @@ impl Schedule {
             ));
         }
         new.into_iter().for_each(|timer| next.insert(timer));
-        // Most servers have one, and should not keep room for four.
+        // Most actors have one timer, and should not keep capacity for four.
         next.0.shrink_to_fit();
         if let Some(first) = next.0.first_mut().filter(|it| it.due <= now)
             && self
@@ -134,7 +143,7 @@ impl Schedule {
         Ok(next)
     }
 
-    /// Takes the first timer out. Returns it if it rings again.
+    /// Removes the first timer. Returns it if it will fire again.
     fn ring(&mut self, rung: Rung, now: u64) -> Option<Timer> {
         let mut timer = self.0.remove(0);
         let stays = match rung {
@@ -142,12 +151,12 @@ impl Schedule {
             Rung::Unfinished => may_ring_again(&timer, now),
             Rung::Handled | Rung::Condemned => false,
         };
-        // `engine/timers.rs` sees only the first timer, and would never find these.
+        // `engine/timers.rs` sees only the first timer, and would never correct the others.
         self.0.iter_mut().for_each(|other| wait_anew(other, now));
         self.0.sort_by_key(|timer| timer.due);
         self.spread();
         if stays {
-            // An only timer needs no new version: its home rings it again in a moment.
+            // A sole timer needs no new version: its home fires it again shortly.
             if !self.0.is_empty() {
                 put_off(&mut timer, now.saturating_add(PUT_OFF_MS));
             }
@@ -163,8 +172,8 @@ impl Schedule {
         Some(timer)
     }
 
-    /// Takes out the timers that are changed. Returns those to put in, with the one that rings `again`. Of the changes to one name, the last
-    /// one counts.
+    /// Removes the timers that are changed. Returns the timers to insert, including the one that
+    /// fires `again`. Of several changes to one name, the last wins.
     fn change(&mut self, again: Option<Timer>, changes: Vec<TimerChange>, now: u64) -> Vec<Timer> {
         let mut last = BTreeMap::new();
         for change in changes {
@@ -176,13 +185,14 @@ impl Schedule {
         self.0.retain(|timer| !last.contains_key(&timer.name));
         let again = again.filter(|timer| !last.contains_key(&timer.name));
         let mut new: Vec<Timer> = last.into_values().flatten().collect();
-        // Those that are late keep their order.
+        // Timers that are already late keep their order.
         new.sort_by_key(|timer| timer.due);
         new.iter_mut().for_each(|timer| catch_up(timer, now));
         again.into_iter().chain(new).collect()
     }
 
-    /// Puts a timer in. If its millisecond is taken, it goes behind those that were wanted no later.
+    /// Inserts a timer. If its millisecond is taken, it goes behind the timers that were requested
+    /// for no later.
     fn insert(&mut self, mut timer: Timer) {
         let wanted = timer.due;
         let mut at = self.0.partition_point(|it| it.due < wanted);
@@ -209,13 +219,14 @@ impl Schedule {
     }
 }
 
-/// Whether there is time for another try: before the ids of the handler's calls are forgotten, and before the next round.
+/// Whether there is time for a retry: before the ids of the handler's calls expire, and before the
+/// next round.
 fn may_ring_again(timer: &Timer, now: u64) -> bool {
     let age = now.saturating_sub(timer.time());
     age < RINGS_MS && (timer.every == 0 || age + PUT_OFF_MS < timer.every)
 }
 
-/// Has a timer ring at `earliest` or later. Its handler sees the same time as before.
+/// Postpones a timer to `earliest` or later. Its handler sees the same time as before.
 fn put_off(timer: &mut Timer, earliest: u64) {
     let due = timer.due.max(earliest);
     (timer.due, timer.late) = (due, due - timer.time());
@@ -232,7 +243,7 @@ fn catch_up(timer: &mut Timer, now: u64) {
     }
 }
 
-/// Begins the wait anew if a wrong clock has set the timer. Rounds stay in step.
+/// Restarts the wait of a timer that was set by a wrong clock. A repeating timer keeps its phase.
 fn wait_anew(timer: &mut Timer, now: u64) {
     let longest = now.saturating_add(timer.after);
     if timer.due > longest.saturating_add(WRONG_MS) {

@@ -1,35 +1,37 @@
-//! The limits of a part, and the length of its tick.
+//! The configuration of a shard: its limits, its timeouts and the tick interval.
 
 use super::super::defect::Planted;
 use super::super::engine::Engine;
 use super::super::types::NodeId;
 use super::super::view::View;
 
-/// The time between two ticks of a part. A part counts all its waits in ticks, so that a paused process gives nothing up.
+/// The tick interval of a shard. A shard counts all its timeouts in ticks, so that a paused process
+/// times nothing out.
 pub const TICK_MS: u64 = 100;
 
-/// What a part is made with. The default has one backup, and no limits.
+/// The configuration of a shard. The default has one backup and no limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Settings {
-    /// The number of the part within its node.
+    /// The index of the shard within its node.
     pub index: u16,
-    /// How many backups each server has, until a view says otherwise.
+    /// How many backups each actor has, until a view sets another number.
     pub backups: usize,
-    /// The most requests that wait. Further ones are refused.
+    /// Backpressure: the most pending requests. Further ones are refused.
     pub waiting_max: usize,
-    /// The most bytes of requests, replies and messages that wait. Further requests are refused.
+    /// Backpressure: the most bytes of pending requests, replies and messages. Further requests are
+    /// refused.
     pub bytes_max: usize,
-    /// How many servers the part may have, owned or copied, before it refuses new ones.
+    /// How many actors the shard may hold, owned or copied, before it refuses new ones.
     pub servers_max: usize,
-    /// How long the record of a deleted server stays at least.
+    /// The minimum retention time of a tombstone.
     pub blank_ticks: u64,
-    /// How long the part waits for the answer to a call of its own.
+    /// The timeout of the shard's own calls.
     pub patience_ticks: u32,
-    /// Whether the node writes what it holds to a disk.
+    /// Whether the node writes its records to a disk.
     pub has_disk: bool,
-    /// For checks with few keys: how many places one step of a sweep looks at.
+    /// For checks with few keys: how many slots one step of a sweep visits.
     pub swept_at_once: Option<usize>,
-    /// For checks with small states: from how many bytes on a keeper gets only what has changed.
+    /// For checks with small states: the size in bytes from which a keeper gets only a patch.
     pub large_from: Option<usize>,
     /// A rule that is broken on purpose.
     pub planted: Planted,

@@ -1,8 +1,10 @@
-//! Finds the servers without a state: they were deleted, or none of their calls has succeeded.
+//! Tracks the actors without a state, for early passivation. They were deleted, or none of their
+//! calls has succeeded.
 //!
-//! Rule: **Stateless servers** (rest).
+//! Rule: **Deleted actors** (passivation).
 //!
-//! Such a server goes to rest at the next tick at which it can, without an idle time. This file only reads the engine.
+//! Such an actor is passivated at the first possible tick, without an idle timeout. This file only
+//! reads the engine.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
@@ -12,29 +14,32 @@ use super::super::snapshot::is_blank;
 use super::super::types::{Epoch, Key};
 use super::effect::Effect;
 
-/// How many servers are offered for rest in a tick, so that the part goes on meanwhile.
+/// Rate limit: how many actors are offered for passivation per tick, so that the shard stays
+/// responsive.
 const AT_A_TICK: usize = 1_000;
 
-/// The servers of this node that had no state when we last looked.
+/// The actors of this node that had no state when last checked.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Stateless {
     keys: BTreeSet<Key>,
-    /// Where the next tick goes on, if the last one left some out. Watched servers stay, and must not hide the others.
+    /// Where the next tick resumes, if the last one did not reach the end. Watched actors stay
+    /// active, and must not starve the others.
     next: Option<Key>,
 }
 
 impl Stateless {
-    /// Notes the server if it has no state after this outcome.
+    /// Tracks the actor if it has no state after this outcome.
     pub(super) fn note(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
         match ran.data() {
             Some(data) if is_blank(data) => drop(self.keys.insert(key.clone())),
-            // Its first call may have failed.
+            // The actor's first call may have failed.
             None if *ran != Ran::Unknown => self.look_at(key, engine),
             Some(_) | None => {}
         }
     }
 
-    /// Notes the server and returns its generation, if it lives here without a state. Forgets it otherwise.
+    /// Tracks the actor and returns its generation if this node owns it and it has no state.
+    /// Otherwise stops tracking it.
     fn check(&mut self, key: &Key, engine: &Engine) -> Option<Epoch> {
         let owned = engine.owned_state(key).filter(|(.., data)| is_blank(data));
         match owned {
@@ -44,12 +49,13 @@ impl Stateless {
         owned.map(|(gen_, ..)| gen_)
     }
 
-    /// Notes whether the server lives here without a state.
+    /// Tracks the actor only if this node owns it and it has no state.
     pub(super) fn look_at(&mut self, key: &Key, engine: &Engine) {
         self.check(key, engine);
     }
 
-    /// Has the driver offer some of the servers for rest. Those that stay get another try when all have had theirs.
+    /// Makes the driver offer some of the actors for passivation. Those that stay active are
+    /// offered again in round-robin order.
     pub(super) fn tick(&mut self, engine: &Engine, effects: &mut VecDeque<Effect>) {
         let from = self.next.take().map_or(Unbounded, Included);
         let mut rest = self.keys.range((from, Unbounded)).cloned();

@@ -1,13 +1,14 @@
-//! Two parts for the tests of all rules in this folder, and the tests of the order in which a part does things.
+//! A fixture of two shards for the tests of all rules in this directory, and the tests of the order
+//! in which a shard does things.
 
 use super::super::blob::Blob;
 use super::super::types::{ClusterId, Kind, Member};
 use super::*;
 
-/// The generation of the server.
+/// The generation of the actor.
 pub(super) const GEN: Epoch = Epoch(1);
 
-/// The owner of one server, which is also its home, and its keeper.
+/// Two shards: the owner of one actor, which is also its home, and the actor's keeper.
 pub(super) struct Pair {
     pub(super) owner: Part,
     pub(super) keeper: Part,
@@ -23,7 +24,8 @@ pub(super) fn effects(part: &mut Part) -> Vec<Effect> {
     std::iter::from_fn(|| part.next_effect()).collect()
 }
 
-/// Delivers the frames that one part has for another, and loses those for other nodes. Returns whether there were any.
+/// Delivers the frames from one shard to another, and drops those for other nodes. Returns whether
+/// any were delivered.
 pub(super) fn deliver(from: &mut Part, to: &mut Part, lease: Leased) -> bool {
     let (mut messages, mut any) = (Vec::new(), false);
     while let Some((peer, head)) = from.next_frame(&mut OpenLinks, &mut messages) {
@@ -43,7 +45,7 @@ pub(super) fn deliver(from: &mut Part, to: &mut Part, lease: Leased) -> bool {
 }
 
 impl Pair {
-    /// Both have version 1 of the server.
+    /// Both shards have version 1 of the actor.
     pub(super) fn new() -> Self {
         let view = View {
             members: vec![member("a@h"), member("b@h")],
@@ -70,7 +72,7 @@ impl Pair {
         effects(&mut self.owner)
     }
 
-    /// The server handles a request, and leaves `data` behind. No frame travels.
+    /// The actor handles a request, and produces `data`. No frame is delivered.
     pub(super) fn call(&mut self, request: Request, data: Option<Blob>) -> Vec<Effect> {
         self.step(Input::Call {
             token: 0,
@@ -87,7 +89,7 @@ impl Pair {
         })
     }
 
-    /// The server makes its next version. No frame travels.
+    /// The actor makes its next version. No frame is delivered.
     pub(super) fn change(&mut self) -> Vec<Effect> {
         self.call(requests::plain(Blob::EMPTY), Some(Blob::from(b"state")))
     }
@@ -101,7 +103,7 @@ impl Pair {
         effects
     }
 
-    /// Offers the server for rest, and returns whether it goes.
+    /// Offers the actor for passivation, and returns whether it is passivated.
     pub(super) fn rests(&mut self) -> bool {
         self.step(Input::Rest {
             key: self.key.clone(),

@@ -1,10 +1,11 @@
-//! Tells the nodes whose clients wait for changes of servers that live here.
+//! Change notification: notifies the nodes whose clients watch actors that this node owns.
 //!
 //! Rule: **Watchers** (casts and timers).
 //!
-//! A node asks for the version of a server, and thereby to be told of the next change. We tell it once, when all keepers have that change.
-//! Then it asks again. A watched actor is not passivated, and a move counts as a change. Only speed depends on this: the other node
-//! also asks again with each new view, and from time to time. This file only reads the engine.
+//! A node that asks for the version of an actor also subscribes to its next change. It is notified
+//! once, when all keepers have that change, and then asks again. A watched actor is not passivated,
+//! and a move counts as a change. Only latency depends on this: the watching node also polls, with
+//! each new view and periodically. This file only reads the engine.
 
 use std::collections::BTreeMap;
 
@@ -16,24 +17,25 @@ use super::out::Out;
 use super::requests;
 use super::settings::TICK_MS;
 
-/// The longest time until a node asks for a version again, if its clients still wait.
+/// The polling interval: the longest time until a node asks for a version again, if its clients
+/// still wait.
 pub const ASKED_AGAIN_MS: u64 = 5_000;
 
-/// We forget a watched server if no node has asked for it during one whole period of this length.
+/// A watch expires if no node has renewed it during one whole period of this length.
 const PERIOD_TICKS: u64 = 2 * ASKED_AGAIN_MS / TICK_MS;
 
-/// The most servers of a part whose changes are told. Who waits for one more finds out when it asks again.
+/// The most watched actors per shard. The watchers of further actors learn of changes by polling.
 const WATCHED_MAX: usize = 100_000;
 
-/// The nodes that wait for changes in one part.
+/// The subscriptions to changes in one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Watchers {
-    /// The nodes for each server that was asked for in this period, by [`number`].
+    /// The watching nodes of each actor that was asked for in this period, by [`number`].
     young: Index<Vec<NodeName>>,
-    /// The same for the servers that were last asked for in the period before.
+    /// The same for the actors that were last asked for in the previous period.
     old: Index<Vec<NodeName>>,
-    /// The watched servers that have changed, with generation and version after the *first* change: the keepers of a busy server may never
-    /// have the latest one.
+    /// The watched actors that have changed, with generation and version after the *first* change,
+    /// since the keepers of a busy actor may never have the latest one.
     changed: BTreeMap<Key, (Epoch, u64)>,
     /// The ticks of this period.
     ticks: u64,
@@ -46,7 +48,8 @@ pub(super) struct News {
 }
 
 impl Watchers {
-    /// Reads a request on its way to its server, and notes if a member wants to hear of the next change.
+    /// Inspects a request on its way to its actor, and subscribes the member if it is a watch
+    /// request.
     pub(super) fn read(&mut self, key: &Key, request: &Request, view: &View) {
         let Some(node) = requests::watcher(request).filter(|node| view.named(node).is_some())
         else {
@@ -61,14 +64,15 @@ impl Watchers {
         }
     }
 
-    /// Whether somebody waits for a change of the server.
+    /// Whether any node watches the actor.
     #[inline]
     pub(super) fn has(&self, key: &Key) -> bool {
         let is_in = |period: &Index<_>| period.get(number(key)).is_some();
         self.len() > 0 && (is_in(&self.young) || is_in(&self.old))
     }
 
-    /// Notes that the engine has taken a change of a server. Returns the news if no keeper has to acknowledge the change first.
+    /// Records that the engine has accepted a change of an actor. Returns the notification if no
+    /// keeper has to acknowledge the change first.
     pub(super) fn changed(&mut self, key: &Key, engine: &Engine) -> Option<News> {
         if !self.has(key) {
             return None;
@@ -78,7 +82,8 @@ impl Watchers {
         self.news_of(key, engine)
     }
 
-    /// Takes the change of a server if its keepers have it by now, or if the server has moved.
+    /// Takes the notification for a changed actor, if its keepers have the change by now or the
+    /// actor has moved.
     pub(super) fn news_of(&mut self, key: &Key, engine: &Engine) -> Option<News> {
         let &(gen_, ver) = self.changed.get(key)?;
         if engine.backed_up(key, gen_).is_some_and(|acked| acked < ver) {
@@ -99,7 +104,7 @@ impl Watchers {
         !self.changed.is_empty()
     }
 
-    /// Takes the news of all servers.
+    /// Takes the notifications that are ready, for all actors.
     pub(super) fn take_news(&mut self, engine: &Engine) -> Vec<News> {
         let keys: Vec<Key> = self.changed.keys().cloned().collect();
         keys.iter()
@@ -107,7 +112,7 @@ impl Watchers {
             .collect()
     }
 
-    /// Counts a tick. No period runs while nobody watches.
+    /// Counts a tick. No period runs while there are no watchers.
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         if self.ticks == PERIOD_TICKS || self.len() == 0 {
@@ -133,7 +138,7 @@ impl Watchers {
 }
 
 impl News {
-    /// Tells those of the nodes that are still members.
+    /// Notifies the nodes that are still members.
     pub(super) fn tell(self, me: &NodeId, view: &View, out: &mut Out) {
         for id in view.ids().filter(|id| self.nodes.contains(&id.name)) {
             let key = self.key.clone();
@@ -145,7 +150,8 @@ impl News {
     }
 }
 
-/// The number under which a server is noted. If two have the same, the watchers of one find out when they ask again.
+/// The hash under which an actor is tracked. If two collide, the watchers of one learn of its
+/// changes by polling.
 fn number(key: &Key) -> u64 {
     spread(key.hash())
 }

@@ -1,17 +1,20 @@
-//! The ids of clients whose replies are forgotten. They tell that a late try was carried out, for as long as people retry.
+//! The client ids (idempotency keys) whose replies were evicted from the dedup window. They show
+//! that a late attempt was already executed, for as long as clients retry.
 //!
 //! Rule: **Ids of clients** (retries).
 //!
 //! ```text
-//!   new ids ──▶ open, at most 63 ──▶ closed, the newest batch first ──▶ forgotten, an eighth at a time
+//!   new ids ──▶ open, at most 63 ──▶ closed batches, newest first ──▶ evicted, 1/8 at a time
 //! ```
-//! All of this is copied to the keepers with each change of the state. So an id has 8 bytes, and most of these bytes stay where
-//! they are, at the end of the snapshot: the patch of a large snapshot leaves them out (`engine/patch.rs`). Batches are closed and
-//! forgotten rarely, since the bytes behind them move then.
+//! All of this is replicated to the keepers with each change of the state. So an id takes only 8
+//! bytes, and most of these bytes stay in place at the end of the snapshot, where the patch of a
+//! large snapshot omits them (`engine/patch.rs`). Batches are closed and evicted rarely, since that
+//! shifts the bytes behind them.
 //!
-//! *Time* is what the nodes of the server say. Their clocks may differ, or jump, so only the time that passes counts. A clock that is
-//! ahead shortens the time of the ids that are here by so much, at most once. One that is behind lengthens it. Neither has an effect
-//! on later ids, and the number of ids is bounded whatever the clocks say.
+//! *Time* comes from the nodes that own the actor. Their clocks may be skewed or jump, so only
+//! elapsed time counts. A clock that is ahead shortens the retention of the current ids by its
+//! offset, at most once. A clock that is behind lengthens it. Neither affects later ids, and the
+//! number of ids is bounded whatever the clocks read.
 
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -19,48 +22,51 @@ use super::super::blob::{Blob, Raw};
 use super::super::growing;
 use super::super::types::RequestId;
 
-/// For how long the id of a client is remembered at least: somebody who reloads a page, and a proxy that tries again after a
-/// minute, are done by then.
+/// The time to live (TTL) of a client id: it is remembered at least this long. A user who reloads a
+/// page, and a proxy that retries after a minute, are done by then.
 pub const REMEMBERED_MS: u64 = 5 * 60 * 1_000;
 
-/// So many ids of clients are remembered for this time, whatever else comes: fifty calls a second.
+/// This many client ids are remembered for the whole TTL, whatever else arrives: fifty calls a
+/// second.
 pub const REMEMBERED_IDS: usize = 15_000;
 
-/// The bytes of an id.
+/// The size of a stored id in bytes.
 const ID: usize = 8;
 
 /// How many ids a batch has.
 const BATCH: usize = 64;
 
-/// The bytes of a batch: when it was closed, the first halves of its ids, and the second halves. So a search reads half of the
-/// bytes, and the processor compares several at a time.
+/// The size of a batch in bytes: its closing time, the first halves of its ids, then the second
+/// halves. So a search reads half of the bytes, and the CPU compares several ids at a time (SIMD).
 const BATCH_BYTES: usize = 8 + BATCH * ID;
 
-/// This share of the batches is forgotten at once.
+/// One in this many batches is evicted at once.
 const SHARE: usize = 8;
 
-/// The most batches. When one more is closed, the oldest ones are forgotten, and [`REMEMBERED_IDS`] ids are left.
+/// The most batches. When one more is closed, the oldest ones are evicted, and [`REMEMBERED_IDS`]
+/// ids are left.
 const BATCHES_MAX: usize = REMEMBERED_IDS.div_ceil(BATCH) * SHARE / (SHARE - 1) + 1;
 
-/// The ids of clients whose replies are forgotten.
+/// The client ids whose replies were evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
 #[serde(try_from = "Written")]
 pub(super) struct OldIds {
-    /// The latest time that a clock told, in milliseconds. 0: none did yet.
+    /// The latest clock reading, in milliseconds. 0: none yet.
     told: u64,
-    /// The time that has passed since then, as far as the clocks told.
+    /// The total elapsed time since the first reading, according to the clocks.
     age: u64,
     /// The latest ids, oldest first.
     open: Vec<u8>,
-    /// Whole batches, newest first.
+    /// Full batches, newest first.
     closed: Vec<u8>,
 }
 
-/// The encoded form of [`OldIds`], not checked yet. Like that of the ring, it never gets another field.
+/// The serialized form of [`OldIds`], not validated yet. Like that of the dedup window, it never
+/// gains a field.
 #[derive(Deserialize)]
 struct Written(u64, u64, Blob, Blob);
 
-/// Takes a [`Written`] off the beginning of `bytes`. None if it is cut off.
+/// Skips a [`Written`] at the front of `bytes`. None if it is truncated.
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     growing::number(bytes)?;
     growing::number(bytes)?;
@@ -77,7 +83,7 @@ impl Serialize for OldIds {
 impl TryFrom<Written> for OldIds {
     type Error = &'static str;
 
-    /// Accepts what a peer wrote if it has only whole ids and batches.
+    /// Accepts data from a peer if it has only complete ids and batches.
     fn try_from(Written(told, age, open, closed): Written) -> Result<Self, &'static str> {
         if open.len() % ID != 0 || open.len() >= BATCH * ID || closed.len() % BATCH_BYTES != 0 {
             return Err("an old id is cut off");
@@ -91,21 +97,21 @@ impl TryFrom<Written> for OldIds {
     }
 }
 
-/// Says in the last bit of an id that its call failed.
+/// The highest bit of a stored id flags that its call failed.
 const FAILED: u64 = 1 << 63;
 
-/// What is stored of an id: 63 bits. The ids of clients are hashes. Even at a server with the most ids, one new call in 10^14 has the
-/// bits of another one by chance.
+/// The 63-bit fingerprint that is stored of an id. Client ids are hashes. Even at an actor with the
+/// most ids, only one new call in 10^14 collides with another by chance.
 fn mark(id: RequestId) -> u64 {
     (id.0 ^ id.0 >> 64) as u64 & !FAILED
 }
 
-/// Looks for the mark of an id in a closed batch, and returns it as it is there.
+/// Searches a closed batch for a fingerprint, and returns it as stored, with its failure flag.
 fn find(batch: &[u8], wanted: u64) -> Option<u64> {
     let (first, second) = batch.split_at(batch.len() / 2);
     let (first, second) = (first.as_chunks::<4>().0, second.as_chunks::<4>().0);
     let is_it = |half: &[u8; 4]| u32::from_le_bytes(*half) == wanted as u32;
-    // Without an early end, since mostly there is nothing to find.
+    // No early exit, since there is usually no match.
     if !first.iter().fold(false, |found, half| found | is_it(half)) {
         return None;
     }
@@ -117,7 +123,7 @@ fn find(batch: &[u8], wanted: u64) -> Option<u64> {
 }
 
 impl OldIds {
-    /// Whether the call with this id failed. None if the id is not here.
+    /// Whether the call with this id failed. None if the id is not stored.
     pub(super) fn has_failed(&self, id: RequestId) -> Option<bool> {
         let wanted = mark(id);
         let mut open = self.open().map(|id| u64::from_le_bytes(*id));
@@ -127,7 +133,7 @@ impl OldIds {
         found.map(|mark| mark & FAILED != 0)
     }
 
-    /// Adds an id that is not here.
+    /// Adds an id that is not stored yet.
     pub(super) fn push(&mut self, id: RequestId, has_failed: bool) {
         let failed = if has_failed { FAILED } else { 0 };
         self.open.extend((mark(id) | failed).to_le_bytes());
@@ -145,10 +151,11 @@ impl OldIds {
         }
     }
 
-    /// Takes the time, in milliseconds, and forgets ids that are older than [`REMEMBERED_MS`].
+    /// Advances the clock to `now`, in milliseconds, and evicts ids that are older than
+    /// [`REMEMBERED_MS`].
     pub(super) fn pass(&mut self, now: u64) {
         if (1..=REMEMBERED_MS).contains(&self.told.saturating_sub(now)) {
-            // Another node's clock was ahead. When this one gets there, time passes again.
+            // Another node's clock was ahead. Time resumes when this clock catches up.
             return;
         }
         let passed = match self.told {
@@ -158,7 +165,7 @@ impl OldIds {
         self.told = now;
         self.age = self.age.saturating_add(passed);
         if passed > REMEMBERED_MS {
-            // All ids came before the clock was asked last.
+            // All ids were added before the previous clock reading.
             (self.open, self.closed) = Default::default();
         }
         let is_over = |(closed, _): &(u64, &[u8])| self.age.saturating_sub(*closed) > REMEMBERED_MS;
@@ -168,7 +175,8 @@ impl OldIds {
             self.closed.truncate((count - over) * BATCH_BYTES);
         }
         if self.is_empty() {
-            // Nobody tells the time while there are no ids. So the next ones must not seem as old as the last ones.
+            // The clock is not advanced while there are no ids. Reset it, so that the next ids do
+            // not seem as old as the last ones.
             *self = Self::default();
         }
     }
@@ -202,17 +210,17 @@ mod tests {
 
     use super::*;
 
-    /// One of the nodes says so when the tests begin.
+    /// The clock of one of the nodes when the tests begin.
     const BEGIN: u64 = 1_800_000_000_000;
 
-    /// So much do the clocks of the nodes differ.
+    /// The clock skew between the nodes.
     const SKEW: u64 = 60_000;
 
     fn id(n: usize) -> RequestId {
         RequestId(n as u128 + 1)
     }
 
-    /// A server that gets an id every `pause` milliseconds.
+    /// An actor that gets an id every `pause` milliseconds.
     fn called(ids: usize, pause: u64) -> OldIds {
         let mut old = OldIds::default();
         for n in 0..ids {
@@ -264,7 +272,7 @@ mod tests {
         let mut old = called(3, 1);
         old.pass(BEGIN + 2 * REMEMBERED_MS);
         assert!(old.is_empty());
-        // Nobody has told the time since.
+        // The clock has not been advanced since.
         old.push(id(7), false);
         old.pass(BEGIN + 5 * REMEMBERED_MS);
         assert!(old.has_failed(id(7)).is_some());
@@ -274,7 +282,7 @@ mod tests {
     fn a_clock_that_was_wrong_for_once_has_no_effect_on_later_ids() {
         const CENTURY: u64 = 100 * 365 * 24 * 60 * 60 * 1_000;
         let mut old = called(3 * BATCH, 1);
-        // The server moves to a node whose clock is a century ahead, and back.
+        // The actor moves to a node whose clock is a century ahead, and back.
         old.pass(BEGIN + CENTURY);
         assert!(old.is_empty());
         old.push(id(7), false);
@@ -308,14 +316,15 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Whatever the pauses between the calls are, and however often the server moves between nodes whose clocks differ.
+        /// Holds for any pauses between the calls, and however often the actor moves between nodes
+        /// with skewed clocks.
         #[test]
         fn an_id_is_known_until_its_time_is_over(
             calls in proptest::collection::vec((0..20_u32, 0..SKEW), 1..300),
         ) {
             let (mut old, mut now, mut given) = (OldIds::default(), BEGIN, Vec::new());
             for (n, (pause, behind)) in calls.into_iter().enumerate() {
-                // From none to some minutes.
+                // From zero to a few minutes.
                 now += (1 << pause) - 1;
                 old.pass(now - behind);
                 old.push(id(n), false);

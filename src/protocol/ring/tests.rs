@@ -1,4 +1,4 @@
-//! Tests what a ring remembers, and what it may forget.
+//! Tests what a dedup window remembers, and what it may evict.
 
 use super::super::types::NodeId;
 use super::*;
@@ -11,7 +11,7 @@ fn reply(n: usize) -> Vec<u8> {
     n.to_string().into_bytes()
 }
 
-/// A request under an id of a node.
+/// A request with an id from a node.
 fn of_node(id: RequestId, span: u16) -> Ids {
     Ids {
         id: Some(id),
@@ -34,7 +34,7 @@ impl Ring {
         self.remember(of_node(id, span), reply, RING_LEN);
     }
 
-    /// For how many nodes the latest forgotten id is kept.
+    /// For how many nodes the latest evicted id is kept.
     fn nodes(&self) -> usize {
         self.past.as_ref().map_or(0, |past| past.of_nodes.len())
     }
@@ -54,7 +54,7 @@ fn lookup<'a>(ring: &'a Ring, id: &RequestId) -> Option<&'a [u8]> {
     }
 }
 
-/// Judges a late copy that is not marked as repeated.
+/// Looks up a late duplicate that is not marked as a retransmission.
 fn lookup_late(ring: &Ring, id: RequestId) -> Known<'_> {
     ring.judge(of_node(id, 0), Planted::NONE)
 }
@@ -206,7 +206,7 @@ fn requests_without_a_clients_id_push_out_none() {
     assert!(!ring.is_aging(), "nothing here has to be told the time");
 }
 
-/// A view changes while requests are under way, and their nodes send them again.
+/// The view changes while requests are in flight, and their nodes retransmit them.
 #[test]
 fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     let [mut a, mut b] = ["a@h", "b@h"].map(|name| Issuer::new(&NodeId::new(name, 1), 2));
@@ -226,7 +226,7 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     ] {
         assert_eq!(judged_again(&ring, never_ran), Known::New);
     }
-    // These requests were, so they are not carried out twice.
+    // These requests were executed, so they are not executed twice.
     assert_eq!(lookup_late(&ring, heard), Known::Replied(b"heard"));
     let first_of_b = RequestId(of_b.0 - 3 * RING_LEN as u128 / 2);
     let ran = of_client(id(0), Some(first_of_b));
@@ -242,7 +242,8 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
 fn a_later_life_of_a_node_goes_on_with_later_ids() {
     let [mut before, mut after] = [1, 2].map(|life| Issuer::new(&NodeId::new("a@h", life), 2));
     let mut ring = Ring::default();
-    // More ids than there are microseconds between the two lives, as after a clock was set back.
+    // More ids than there are microseconds between the two incarnations, as after a clock was set
+    // back.
     for _ in 0..10_000 {
         ring.note(before.issue(), 0, b"before");
     }
@@ -270,7 +271,7 @@ fn the_latest_forgotten_ids_of_a_bounded_number_of_nodes_are_kept() {
     assert_eq!(again(&ring, stranger), Known::Forgotten, "nobody can tell");
 }
 
-/// An issuer with three open ids, and a ring that has their replies.
+/// An issuer with three open ids, and a dedup window that has their replies.
 fn three() -> (Issuer, [RequestId; 3], Ring) {
     let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
     let mut ring = Ring::default();

@@ -1,4 +1,5 @@
-//! A sample of each request to a server, of each failure, and of what a shell and a node say in an export or an import.
+//! A sample of each request to an actor, of each failure, and of the messages between a shell and a
+//! node in an export or an import.
 
 use super::recorded::{check_growing, check_whole};
 use crate::call::{self, CallFailure, Passing, Question};

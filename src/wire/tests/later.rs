@@ -1,8 +1,9 @@
-//! What a later release may add, tried on the messages of this one. A node of today reads each of them, and what a node of today sends
-//! is read as well.
+//! Forward and backward compatibility: tries what a later release may add to the messages of this
+//! one. A current node reads each extended message, and the later release reads what a current node
+//! sends.
 //!
-//! The types below are those of that later release, as far as a test needs them. A variant whose name begins with an underscore only
-//! keeps its place.
+//! The types below are those of that later release, as far as a test needs them. A variant whose
+//! name begins with an underscore is only a placeholder.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,7 @@ fn written<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// What one release reads of that which another one writes.
+/// What one release reads when another one writes `value`.
 fn read<T: Serialize, U: DeserializeOwned>(value: &T) -> U {
     growing::read(&written(value)).expect("it is understood")
 }
@@ -93,7 +94,7 @@ struct ZonedView {
     counts_zones: bool,
 }
 
-/// Says how far a disk is.
+/// A pong that reports the progress of a disk.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct Pong {
     epoch: Epoch,
@@ -114,7 +115,7 @@ enum ToMembers {
         asked: Epoch,
     },
     _ViewWanted,
-    /// Says in which clusters the node has been.
+    /// A hello that lists the clusters in which the node has been.
     Greeting {
         serial: u64,
         role: Role,
@@ -141,7 +142,7 @@ enum ToMembers {
     _LossAccepted,
     _Farewell,
     NotKnown(NotKnown),
-    /// Asks for something new.
+    /// A new kind of request.
     ReadFolder {
         token: u64,
         cluster: ClusterId,
@@ -241,7 +242,7 @@ fn a_new_kind_of_request_is_refused_by_its_token() {
     assert_eq!(growing::read(&answer[1..]), Ok(refused));
 }
 
-/// The messages of a part.
+/// The messages of a shard.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 enum ToPart {
     _Claim,
@@ -265,7 +266,7 @@ enum ToPart {
     },
 }
 
-/// A call whose answer waits for the disks.
+/// A durable call, whose answer waits for the disks.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct SureRequest {
     id: Option<RequestId>,
@@ -374,7 +375,7 @@ fn an_old_node_keeps_the_named_timers_when_it_sets_its_own() {
     assert_eq!(read::<_, Snapshot>(&heard).named, backup.named);
 }
 
-/// Parts of two nodes. The first one has begun a frame, as a later release does.
+/// The shards of two nodes. The first one sends a frame as a later release would.
 #[test]
 fn of_a_frame_with_new_messages_all_others_count() {
     let [owner, keeper] = ["a@h", "b@h"].map(id);

@@ -1,4 +1,4 @@
-//! The messages about the load of the members, for `recorded.rs`.
+//! Samples of the messages about the load of the members, for `recorded.rs`.
 
 use super::super::*;
 use super::recorded::check;

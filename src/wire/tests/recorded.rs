@@ -1,9 +1,11 @@
-//! What each release sends, byte by byte. `tests/wire` has a folder for each release, and `next` for the one in the making. A line of a
-//! file there is a message: its name, and its bytes.
+//! Golden files for wire compatibility: what each release sends, byte by byte. `tests/wire` has a
+//! directory for each release, and `next` for the upcoming one. Each line of a file there is one
+//! message: its name and its bytes.
 //!
-//! We must read each of them, and write it alike. So a field of a later release has its default in the old samples (`samples.rs`), and
-//! gets a new one. `RECORD_WIRE=1 cargo test --lib recorded` writes `next` anew. At a release, copy `next` to a folder with the name of
-//! the release. This copy never changes.
+//! We must read each recorded message, and write the same bytes. So a field of a later release has
+//! its default in the old samples (`samples.rs`), and gets a new sample.
+//! `RECORD_WIRE=1 cargo test --lib recorded` regenerates `next`. At a release, copy `next` to a
+//! directory with the name of the release. That copy never changes.
 
 use std::fmt::{Debug, Write};
 use std::fs;
@@ -15,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::protocol::growing;
 
-/// The folder of the release in the making.
+/// The directory of the upcoming release.
 const NEXT: &str = "next";
 
 fn folder() -> PathBuf {
@@ -45,7 +47,7 @@ fn sum_of(lines: &str) -> String {
 /// The names and the bytes in a file.
 ///
 /// # Errors
-/// Somebody has changed the file.
+/// The file was edited by hand.
 fn lines_of(text: &str) -> Result<Vec<(&str, Vec<u8>)>, &'static str> {
     let changed = "it was changed by hand. Nodes of that release still send what it had: take it back from the history";
     let (head, lines) = text.split_once('\n').ok_or(changed)?;
@@ -102,7 +104,8 @@ fn verdict<T: PartialEq + Debug>(
     }
 }
 
-/// Checks that these messages are read and written as in all releases. Each has a name of its own. `file` says where they are recorded.
+/// Checks that these messages are read and written as in all releases. Each has a unique name.
+/// `file` is where they are recorded.
 #[track_caller]
 pub(crate) fn check<T: PartialEq + Debug>(
     file: &str,
@@ -133,7 +136,7 @@ pub(crate) fn check<T: PartialEq + Debug>(
     }
 }
 
-/// As [`check`], for messages in the form that can grow.
+/// Like [`check`], for messages in the extensible codec.
 #[track_caller]
 pub(crate) fn check_growing<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     file: &str,
@@ -227,7 +230,7 @@ mod tests {
         );
     }
 
-    /// Reads what is recorded of a release: nothing, if it has no folder.
+    /// Reads the recordings of a release: none, if it has no directory.
     fn files_of(release: &str) -> BTreeMap<OsString, Vec<u8>> {
         let files = fs::read_dir(folder().join(release)).into_iter().flatten();
         let read = |file: DirEntry| (file.file_name(), fs::read(file.path()).expect("a file"));

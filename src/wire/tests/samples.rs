@@ -1,4 +1,4 @@
-//! A message of each kind, and a record of each kind, for `recorded.rs`.
+//! A sample of each kind of message and record, for `recorded.rs`.
 
 use super::super::*;
 use super::recorded::{check, check_growing, check_whole};
@@ -33,7 +33,7 @@ fn member(name: &str) -> Member {
     }
 }
 
-/// A member that says where it runs.
+/// A member that reports its site.
 pub(super) fn somewhere(name: &str) -> Member {
     let site = Site {
         zone: 300,
@@ -55,7 +55,7 @@ fn view() -> View {
     }
 }
 
-/// A view whose member has a folder, and that has gone on from the folders once.
+/// A view whose member has a store, and that has recovered from the stores once.
 pub(super) fn restored_view() -> View {
     let member = Member {
         folder: Some(FolderId(u64::MAX)),
@@ -124,7 +124,7 @@ fn request() -> Request {
     }
 }
 
-/// The messages of the parts, with the names under which they are recorded.
+/// The messages of the shards, with the names under which they are recorded.
 pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
     let (gen_, ver, token, data) = (Epoch(300), 70_000, 9, Blob::from(b"state"));
     let reply = |answer| Msg::Reply { token, answer };
@@ -545,7 +545,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     check_whole(&samples);
 }
 
-/// The head of a frame, and how many messages it has.
+/// The header of a frame, and its number of messages.
 type Summary = (ClusterId, Head, usize);
 
 #[test]

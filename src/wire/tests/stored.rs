@@ -1,4 +1,5 @@
-//! A sample of each kind of backup, and of what views and stores say about losses, for `recorded.rs`.
+//! A sample of each kind of backup, and of what views and stores record about losses, for
+//! `recorded.rs`.
 
 use super::recorded::check_growing;
 use super::samples::{folder, id, restored_view};

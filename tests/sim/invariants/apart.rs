@@ -1,5 +1,5 @@
-//! I5 of `statekeeper::protocol`, at every acknowledged write: owner and keeper are never on the same node, and what is
-//! acknowledged is on a keeper's node.
+//! I5 of `statekeeper::protocol`, at every acknowledged write: owner and keeper are never on the
+//! same node, and the write is on a keeper's node.
 
 use statekeeper::protocol::types::NodeId;
 
@@ -11,11 +11,12 @@ use super::Verdict;
 pub struct Copies {
     /// How many keepers there must be.
     pub wanted: usize,
-    /// Each keeper with the version that it has; none if it does not run any more, or has gone on to another view.
+    /// Each keeper with its version. None if it no longer runs, or has installed another view.
     pub keepers: Vec<(NodeId, Option<u64>)>,
 }
 
-/// A node answers a write, the one with that number; versions grow by one with each, and with each rest.
+/// A node acknowledges the write with that number. Versions grow by one with each write, and with
+/// each passivation.
 pub fn acks(node: &NodeId, counted: &Counted, copies: Option<&Copies>) -> Verdict {
     let Counted { key, op, count, .. } = counted;
     let Some(Copies { wanted, keepers }) = copies else {

@@ -1,12 +1,13 @@
-//! **Casts** of `statekeeper::protocol`: no server hears of a change that can still be lost. What a handler tells another server leaves
-//! under a lease, when all keepers have that state. And after healing, all that a server has heard is still true.
+//! **Casts** of `statekeeper::protocol`: no actor observes a change that can still be lost. A
+//! handler's message to another actor is sent under a lease, when all keepers have that state.
+//! After healing, everything that an actor has observed is still true.
 
 use statekeeper::protocol::types::NodeId;
 
 use super::super::calls::News;
 use super::{Copies, OpId, Verdict};
 
-/// What servers have heard of each other.
+/// What actors have observed of each other.
 #[derive(Debug, Default)]
 pub struct Casts(Vec<News>);
 
@@ -15,7 +16,7 @@ impl Casts {
         self.0.push(news);
     }
 
-    /// The log of a key after healing, if no more was lost than the copies stand.
+    /// Checks the log of a key after healing, if no more nodes were lost than the backups cover.
     pub fn of_log(&self, key: usize, log: &[OpId]) -> Verdict {
         let is_true = |news: &News| {
             log.get(..news.count)
@@ -30,7 +31,8 @@ impl Casts {
     }
 }
 
-/// A part lets a cast go, or lets a handler make its call. The keepers may still be those of the view before, which had fewer members.
+/// A shard releases a cast, or lets a handler make its call. The keepers may still be those of the
+/// previous view, which had fewer members.
 pub fn leaves(node: &NodeId, news: News, is_leased: bool, copies: Option<&Copies>) -> Verdict {
     let News { key, ver, .. } = news;
     let wrong = |what: &str| {

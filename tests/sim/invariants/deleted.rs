@@ -2,12 +2,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{End, Op, OpId, Ops, Verdict};
 
-/// What was deleted stays so, and what was written since is there, once.
+/// Deleted operations never return, and each write since the deletion is present exactly once.
 #[derive(Debug, Default)]
 pub struct Deleted {
-    /// By key: the latest deletion that was acknowledged. Operations have growing numbers.
+    /// By key: the latest acknowledged deletion. Operation ids increase.
     latest: BTreeMap<usize, OpId>,
-    /// Keys with a deletion that may still be carried out.
+    /// Keys with a deletion that may still be executed.
     open: BTreeSet<usize>,
 }
 
@@ -17,13 +17,13 @@ impl Deleted {
         self.open.insert(key);
     }
 
-    /// It is told that it has.
+    /// The deletion is acknowledged.
     pub fn delete(&mut self, key: usize, op: OpId) {
         self.latest.insert(key, op);
         self.open.remove(&key);
     }
 
-    /// What was not acknowledged may have been carried out at any time.
+    /// Checks the log of a key. An unacknowledged operation may have been executed at any time.
     pub fn of_log(&self, key: usize, ops: &Ops, log: &[OpId]) -> Verdict {
         let deletion = self.latest.get(&key).copied().unwrap_or(0);
         let is_acked = |op: &Op| !op.is_read && matches!(op.end, End::Acked(_));

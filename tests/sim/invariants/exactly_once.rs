@@ -1,5 +1,5 @@
-//! I3 of `statekeeper::protocol`: with a request id no operation is applied twice. And none at all if its client was told that it
-//! was not carried out.
+//! I3 of `statekeeper::protocol`: no operation with a request id is applied twice. An operation
+//! that was reported as not executed is never applied.
 
 use std::collections::BTreeSet;
 

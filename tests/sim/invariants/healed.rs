@@ -3,11 +3,11 @@ use std::collections::BTreeMap;
 use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
-/// I4 and I5 of `statekeeper::protocol`: after quiet time every key is served from every active node, by the same server, and has
-/// all its copies.
+/// I4 and I5 of `statekeeper::protocol`: after a quiet period, every key is served from every
+/// active node, by the same actor, and has all its copies.
 #[derive(Debug)]
 pub struct Healed {
-    /// What is still to be read: key and process.
+    /// The pairs of key and process that are still to be read.
     pub missing: Vec<(usize, u64)>,
     logs: BTreeMap<usize, Vec<OpId>>,
 }
@@ -34,7 +34,7 @@ impl Healed {
         Ok(())
     }
 
-    /// That many nodes have a copy of a key.
+    /// Checks how many nodes have a copy of a key.
     pub fn copies(key: usize, copies: usize, wanted: usize) -> Verdict {
         if copies < wanted {
             return Err(format!(
@@ -44,7 +44,7 @@ impl Healed {
         Ok(())
     }
 
-    /// Everything was read: the state of each key.
+    /// The log of each key, after all reads.
     pub fn logs(self) -> BTreeMap<usize, Vec<OpId>> {
         self.logs
     }

@@ -1,19 +1,19 @@
-//! **Hints** of `statekeeper::protocol`: a wrong hint costs only a detour. A calm cluster answers each call before its client gives up,
-//! whatever the node believes of the owner.
+//! **Hints** of `statekeeper::protocol`: a wrong hint only costs extra hops. A quiescent cluster
+//! answers each call before its client times out, whichever node the hint names.
 
 use statekeeper::protocol::types::NodeId;
 
 use super::{OpId, Verdict};
 
-/// For how long a disturbance may still delay calls: a part waits two seconds for a frame that was lost.
+/// For how long a disturbance may still delay calls: a shard waits two seconds for a lost frame.
 const AFTERMATH_MS: u64 = 2_000;
 
-/// Whether the cluster owes an answer to a call of that time.
+/// Whether the cluster must answer a call made at that time.
 pub fn is_owed(asked_at: u64, calm_since: Option<u64>) -> bool {
     calm_since.is_some_and(|since| asked_at >= since + AFTERMATH_MS)
 }
 
-/// A client gives up, although servers are quick.
+/// A client times out, although the actors are fast.
 pub fn gives_up(
     op: OpId,
     hint: Option<&NodeId>,

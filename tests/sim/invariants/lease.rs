@@ -8,7 +8,7 @@ use super::Verdict;
 pub struct Lease;
 
 impl Lease {
-    /// A node may answer; that is the latest view of its line that anybody has.
+    /// A node may answer. `latest` is the latest view of its cluster that any node has.
     pub fn may_answer(&self, node: &NodeId, latest: Option<&View>) -> Verdict {
         match latest {
             Some(view) if !view.contains(node) => Err(format!(
@@ -19,7 +19,7 @@ impl Lease {
         }
     }
 
-    /// A view is installed while those nodes are leased.
+    /// A view is installed while these nodes have a lease.
     pub fn installed<'a>(
         &self,
         view: &View,

@@ -1,7 +1,8 @@
-//! What must hold, each invariant in a file of its own, and the books from which they judge.
+//! The invariants of the simulation, one per file, and the checker that feeds them.
 //!
-//! An invariant is fed with events (a view is installed, an owner answers, a client is answered, a key is read after
-//! healing) and says what is wrong. The books pass the events on, and keep what it said.
+//! An invariant is fed with events (a view is installed, an owner answers, a client is answered, a
+//! key is read after healing) and reports violations. The checker passes the events on, and
+//! collects the violations.
 
 mod apart;
 mod casts;
@@ -36,20 +37,20 @@ pub use on_disk::Seen;
 use one_view::OneView;
 pub use possible_loss::PossibleLoss;
 
-/// What an invariant says to an event.
+/// The result of checking an event against an invariant.
 pub type Verdict = Result<(), String>;
 
 /// How an operation ended for its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     Open,
-    /// Answered: the count after it.
+    /// The operation was answered, with the count after it.
     Acked(u64),
-    /// A retry heard that it was carried out, and that its reply is forgotten.
+    /// A retry learned that the operation was executed, and that its reply is evicted.
     CarriedOut,
-    /// Every try was refused as not carried out.
+    /// Every attempt was refused as not executed.
     Refused,
-    /// The client gave up; it may have been carried out.
+    /// The client gave up. The operation may have been executed.
     Unknown,
 }
 
@@ -58,7 +59,7 @@ pub enum End {
 pub struct Op {
     pub key: usize,
     pub is_read: bool,
-    /// The highest count that any client had seen of the key when it was first sent.
+    /// The highest count of the key that any client had seen when the operation was first sent.
     pub floor: u64,
     pub end: End,
 }
@@ -66,10 +67,10 @@ pub struct Op {
 /// All operations.
 pub type Ops = BTreeMap<OpId, Op>;
 
-/// The books.
+/// The invariant checker.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    /// The line of views that the cluster began with.
+    /// The id of the current cluster, which identifies its line of views.
     pub line: Option<ClusterId>,
     pub ops: Ops,
     pub losses: PossibleLoss,
@@ -81,12 +82,12 @@ pub struct Invariants {
     exports: exports::Exports,
     pub deleted: deleted::Deleted,
     pub on_disk: on_disk::OnDisk,
-    /// The views that have gone on from disks.
+    /// The epochs of the views that have recovered from disks.
     restored: BTreeSet<Epoch>,
     pub casts: casts::Casts,
     pub timers: timers::Timers,
     pub watchers: watchers::Watchers,
-    /// What is wrong.
+    /// The violations found so far.
     pub violations: Vec<String>,
 }
 
@@ -106,12 +107,12 @@ impl Invariants {
         self.violations.extend(verdict.err());
     }
 
-    /// Somebody founds that line anew, of which nobody is left.
+    /// A node bootstraps that cluster anew, since none of its members is left.
     pub fn founded(&mut self, line: ClusterId) {
         self.one_view.founded(line);
     }
 
-    /// The latest view of that line that any node has installed.
+    /// The latest view of that cluster that any node has installed.
     pub fn latest(&self, line: ClusterId) -> Option<&View> {
         self.one_view.latest(line)
     }
@@ -140,7 +141,7 @@ impl Invariants {
         }
     }
 
-    /// A client is told that its operation failed: it sees as much as a read does.
+    /// A client learns that its operation failed. It sees as much as a read does.
     pub fn failed(&mut self, counted: &Counted) {
         let Some(op) = self.ops.get(&counted.op) else {
             return;
@@ -161,7 +162,7 @@ impl Invariants {
             .begins(token, keys.map(|key| (key, self.reads.seen(key))).collect());
     }
 
-    /// An export ends. `counts` tells how many operations each exported backup of a key has.
+    /// An export ends. `counts` returns how many operations each exported backup of a key has.
     pub fn export_ends(&mut self, token: u64, counts: impl Fn(usize) -> Vec<u64>) {
         let verdict = self.exports.ends(token, counts);
         if !self.losses.may_show() {
@@ -183,7 +184,7 @@ impl Invariants {
         self.judge(verdict);
     }
 
-    /// A node lets one of its servers tell another server of its state.
+    /// A node lets one of its actors report its state to another actor.
     pub fn news_leaves(
         &mut self,
         node: &NodeId,
@@ -194,12 +195,12 @@ impl Invariants {
         self.judge(casts::leaves(node, news, is_leased, copies));
     }
 
-    /// The call of a timer has appended itself to this log.
+    /// A timer's call has appended itself to this log.
     pub fn timer_rings(&mut self, due_ms: u64, now_ms: u64, log: &[OpId]) {
         self.judge(timers::rings(due_ms, now_ms, log));
     }
 
-    /// Nothing has disturbed the cluster `since` then.
+    /// The cluster has been quiescent `since` that time.
     pub fn is_calm(&mut self, since: u64, now: u64) {
         self.judge(self.watchers.is_calm(since, now));
     }
@@ -218,13 +219,13 @@ impl Invariants {
         self.judge(verdict);
     }
 
-    /// A node puts a key's server to rest.
+    /// A node passivates the actor of a key.
     pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
         self.one_owner.rests(view, key, node);
         self.one_acker.rests(view, key, node);
     }
 
-    /// A node installs a view; those nodes are leased at that time.
+    /// A node installs a view. `leased` are the nodes that have a lease at that time.
     pub fn installed<'a>(
         &mut self,
         node: &NodeId,
@@ -250,13 +251,13 @@ impl Invariants {
         self.losses.installed(node, view, of_line);
     }
 
-    /// A node says that something may be lost.
+    /// A node reports a possible loss.
     pub fn tells_loss(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) {
         let verdict = self.losses.told(node, view, gone);
         self.judge(verdict);
     }
 
-    /// The only client of a key that is deleted from time to time is answered.
+    /// The only client of a mortal key, which is deleted from time to time, is answered.
     pub fn mortal_answered(&mut self, call: &Call, counted: &Counted) {
         if let Some(op) = self.ops.get_mut(&call.op) {
             op.end = End::Acked(counted.count);
@@ -268,7 +269,7 @@ impl Invariants {
         }
     }
 
-    /// What such a key has.
+    /// Checks the log of a mortal key.
     pub fn log_of_mortal(&mut self, key: usize, log: &[OpId]) {
         let verdict = self.deleted.of_log(key, &self.ops, log);
         if !self.losses.may_show() {
@@ -276,7 +277,7 @@ impl Invariants {
         }
     }
 
-    /// After healing: the log of a key, as a read of any node sees it.
+    /// After healing: checks the log of a key, as a read at any node sees it.
     pub fn final_log(&mut self, key: usize, log: &[OpId]) {
         let of_key = |(_, op): &(&OpId, &Op)| op.key == key && !op.is_read;
         let ops: Vec<(OpId, End)> = self

@@ -3,7 +3,7 @@
 
 use super::{End, OpId, Verdict};
 
-/// What was acknowledged and is not in the log of its key.
+/// The acknowledged operations that are not in the log of their key.
 pub fn missing(ops: &[(OpId, End)], log: &[OpId]) -> Vec<OpId> {
     ops.iter()
         .filter(|(id, end)| matches!(end, End::Acked(_) | End::CarriedOut) && !log.contains(id))
@@ -11,7 +11,7 @@ pub fn missing(ops: &[(OpId, End)], log: &[OpId]) -> Vec<OpId> {
         .collect()
 }
 
-/// Every acknowledged write is where its answer said.
+/// Every acknowledged write is at the position that its answer gave.
 pub fn of_log(key: usize, ops: &[(OpId, End)], log: &[OpId]) -> Verdict {
     for (id, end) in ops {
         if let End::Acked(count) = end

@@ -1,9 +1,11 @@
-//! What has reached the disks of its owner and its keepers is never taken back. So a state does not get older, a deleted server does not
-//! come back, and no version is used twice. What was acknowledged is taken back only when the nodes go on from disks that have missed it.
-//! A call whose key was unavailable is not carried out.
+//! Durability: what has reached the disks of its owner and its keepers is never rolled back. So a
+//! state does not get older, a deleted actor does not return, and no version is used twice. An
+//! acknowledged change is rolled back only when the nodes recover from disks that missed it. A call
+//! whose key was unavailable is not executed.
 //!
-//! If a store was harmed, or an operator has acted, the disks may lose something. Then every member reports that until an operator accepts
-//! it. A node may report it a moment after another one has answered. So this invariant collects such losses, and judges them at the end.
+//! If a store was harmed, or an operator has acted, the disks may lose data. Then every member
+//! reports the loss until an operator accepts it. A node may report it a moment after another one
+//! has answered. So this invariant collects such losses, and checks them at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +21,7 @@ pub struct Seen {
     /// When the client asked.
     pub at: u64,
     pub log: Vec<OpId>,
-    /// The operations that were seen before a deletion that was acknowledged.
+    /// The operations that were seen before an acknowledged deletion.
     pub deleted: BTreeSet<OpId>,
 }
 
@@ -31,19 +33,19 @@ pub struct OnDisk {
     acknowledged: BTreeMap<usize, Vec<Seen>>,
     /// Until when a disk may have missed what its node had in memory.
     missed_until: u64,
-    /// The same at the moment when the nodes went on from their disks last.
+    /// The value of `missed_until` when the nodes last recovered from their disks.
     excused_until: u64,
-    /// For each key, until when each deletion that was sent may be carried out.
+    /// For each key, until when each deletion that was sent may be executed.
     deletions: BTreeMap<usize, BTreeMap<OpId, u64>>,
     /// The operations whose keys were unavailable.
     rejected: BTreeSet<OpId>,
     /// The latest epoch in which a client was answered, and when.
     answered: (Epoch, u64),
-    /// What is wrong, unless a loss is told after that time.
+    /// Violations, each of which is excused if a loss is reported after its time.
     wrong: Vec<(u64, String)>,
-    /// When a loss was told last.
+    /// When a loss was last reported.
     pub told_at: Option<u64>,
-    /// When an operator has accepted a loss last.
+    /// When an operator last accepted a loss.
     pub accepted_at: Option<u64>,
 }
 
@@ -55,19 +57,19 @@ impl OnDisk {
         }
     }
 
-    /// A client is told of its write or its deletion.
+    /// A client's write or deletion is acknowledged.
     pub fn is_acknowledged(&mut self, change: Seen) {
         let changes = self.acknowledged.entry(change.key).or_default();
         changes.push(change);
     }
 
-    /// A client is told that its key is unavailable.
+    /// A client learns that its key is unavailable.
     pub fn is_rejected(&mut self, key: usize, op: OpId) {
         self.rejected.insert(op);
         self.deletions.entry(key).or_default().remove(&op);
     }
 
-    /// That deletion may be carried out until then.
+    /// That deletion may be executed until then.
     pub fn may_delete(&mut self, key: usize, op: OpId, until: u64) {
         self.deletions.entry(key).or_default().insert(op, until);
     }
@@ -77,7 +79,7 @@ impl OnDisk {
         self.missed_until = self.missed_until.max(until);
     }
 
-    /// Judges a read. `may_lose`: whether a store was harmed, or an operator has acted.
+    /// Checks a read. `may_lose`: whether a store was harmed, or an operator has acted.
     pub fn reads(&mut self, now: &Seen, may_lose: bool) -> Verdict {
         let Seen { key, at, log, .. } = now;
         if let Some(op) = log.iter().find(|op| self.rejected.contains(op)) {
@@ -110,7 +112,7 @@ impl OnDisk {
         self.answered = self.answered.max((epoch, now));
     }
 
-    /// A cluster goes on from its disks in that epoch.
+    /// A cluster recovers from its disks in that epoch.
     pub fn restores(&mut self, epoch: Epoch) {
         self.excused_until = self.missed_until;
         let (latest, at) = std::mem::take(&mut self.answered);
@@ -121,7 +123,8 @@ impl OnDisk {
         }
     }
 
-    /// Judges the `reports` of all members after healing. `may_lose`: whether the stores may lack something.
+    /// Checks the `reports` of all members after healing. `may_lose`: whether the stores may lack
+    /// data.
     pub fn verdict(&self, reports: &[&[Loss]], may_lose: bool) -> Verdict {
         let is_reported = reports.iter().any(|it| !it.is_empty());
         if reports.windows(2).any(|two| two[0] != two[1]) {
@@ -146,7 +149,8 @@ impl OnDisk {
         Ok(())
     }
 
-    /// What the state `now` has taken back of an `earlier` one. `has_log`: whether it has the operations of that one.
+    /// What the state `now` has rolled back of an `earlier` one. `has_log`: whether it has the
+    /// earlier state's operations.
     fn lacks(&self, now: &Seen, earlier: &Seen, has_log: bool) -> Option<String> {
         let (Seen { key, at, log, .. }, since) = (now, earlier.at);
         if let Some(op) = log.iter().find(|op| earlier.deleted.contains(op)) {

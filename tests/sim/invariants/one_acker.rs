@@ -5,7 +5,8 @@ use statekeeper::protocol::view::View;
 
 use super::Verdict;
 
-/// I1 of `statekeeper::protocol`: at most one owner per key and epoch gets writes acknowledged, until it puts the server to rest.
+/// I1 of `statekeeper::protocol`: at most one owner per key and epoch gets writes acknowledged,
+/// until it passivates the actor.
 #[derive(Debug, Default)]
 pub struct OneAcker {
     ackers: BTreeMap<(ClusterId, Epoch, Key), NodeId>,
@@ -24,7 +25,7 @@ impl OneAcker {
         Ok(())
     }
 
-    /// The owner puts the server to rest: all that it answered is answered.
+    /// The owner passivates the actor, so it acknowledges no further writes.
     pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
         let at = (view.cluster, view.epoch, key.clone());
         if self.ackers.get(&at) == Some(node) {

@@ -5,8 +5,8 @@ use statekeeper::protocol::view::View;
 
 use super::Verdict;
 
-/// I1' of `statekeeper::protocol`: at most one node owns a key in an epoch, until it puts the server to rest. Only a node that
-/// hosts the server type owns it.
+/// I1' of `statekeeper::protocol`: at most one node owns a key in an epoch, until it passivates the
+/// actor. Only a node that hosts the actor type owns it.
 #[derive(Debug, Default)]
 pub struct OneOwner {
     owners: BTreeMap<(ClusterId, Epoch, Key), NodeId>,
@@ -31,7 +31,7 @@ impl OneOwner {
         Ok(())
     }
 
-    /// The owner puts the server to rest.
+    /// The owner passivates the actor.
     pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
         let at = (view.cluster, view.epoch, key.clone());
         if self.owners.get(&at) == Some(node) {

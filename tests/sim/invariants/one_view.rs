@@ -5,12 +5,14 @@ use statekeeper::protocol::view::View;
 
 use super::Verdict;
 
-/// V1 of `statekeeper::protocol`: no epoch has two decided views. And nobody installs a view that it is not in.
+/// V1 of `statekeeper::protocol`: no epoch has two decided views, and no node installs a view that
+/// it is not in.
 #[derive(Debug, Default)]
 pub struct OneView {
-    /// What was installed, by line and epoch.
+    /// The installed views, by cluster and epoch.
     views: BTreeMap<(ClusterId, Epoch), View>,
-    /// Views of which nobody was left when their line was founded anew. The new numbers may be lower, by chance.
+    /// Views of which no member was left when their cluster was bootstrapped anew. The new epochs
+    /// may be lower, by chance.
     over: BTreeSet<(ClusterId, Epoch)>,
 }
 
@@ -30,14 +32,14 @@ impl OneView {
         Ok(())
     }
 
-    /// Somebody founds that line anew.
+    /// A node bootstraps that cluster anew.
     pub fn founded(&mut self, line: ClusterId) {
         let views = self.views.keys().filter(|(of, _)| *of == line);
         self.over.extend(views);
     }
 
-    /// The latest view of that line that any node has installed, but for nodes that went on alone: those serve nobody, and
-    /// may end before anybody hears of it.
+    /// The latest view of that cluster that any node has installed, except for nodes that continued
+    /// alone: they serve no client, and may stop before any other node learns of their view.
     pub fn latest(&self, line: ClusterId) -> Option<&View> {
         let of_line = (line, Epoch(0))..=(line, Epoch(u64::MAX));
         let mut views = self.views.range(of_line).rev();

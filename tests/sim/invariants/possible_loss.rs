@@ -6,42 +6,45 @@ use statekeeper::protocol::view::View;
 
 use super::{OpId, Verdict};
 
-/// 'What can still be lost, and must be said' of `statekeeper::protocol`: a possible loss is told exactly when more vanished than
-/// the copies stand.
+/// **Possible loss** of `statekeeper::protocol`: a possible loss is reported exactly when more
+/// members vanished than the backups cover.
 ///
-/// What nobody in the cluster can know is known here: who is gone, and when all copies were in place. So what is told
-/// need not be true (a node counts from the last barrier that it saw complete), but whoever tells must have
-/// seen enough vanish; and what was lost must have been told.
+/// This checker knows what no node can: who is gone, and when all copies were in place. So a report
+/// may be a false alarm, since a node counts from the last barrier that it saw complete. But the
+/// reporting node must have seen enough members vanish, and every real loss must be reported.
 #[derive(Debug, Default)]
 pub struct PossibleLoss {
     backups: usize,
-    /// Identities that had a copy of something at the last complete sync, or came since.
+    /// The incarnations that had any copy at the last complete sync, or joined since.
     basis: BTreeSet<NodeId>,
-    /// Who had all copies at that sync, but for those that left since: one of them must stay.
+    /// The members that held the copies at that sync, except those that left since. One of them
+    /// must survive.
     holders: BTreeSet<NodeId>,
-    /// Those of the basis that are gone without having handed over.
+    /// The members of the basis that are gone without a handover.
     lost: BTreeSet<NodeId>,
-    /// Identities that left and had handed over.
+    /// The incarnations that left after a handover.
     left: BTreeSet<NodeId>,
-    /// More was lost than must be survived.
+    /// Whether more nodes were lost than the cluster must survive.
     pub allowed: bool,
-    /// A node said so.
+    /// Whether a node has reported a possible loss.
     pub is_told: bool,
-    /// The nodes that said so.
+    /// The nodes that reported one.
     pub tellers: BTreeSet<NodeId>,
-    /// Whether nodes refuse to answer until an operator has accepted it, and whether one has.
+    /// Whether nodes refuse to answer until an operator has accepted the loss. `is_accepted`:
+    /// whether one has.
     refuses: bool,
     pub is_accepted: bool,
-    /// By node: who was a member when it last saw a barrier complete, or came since.
+    /// By node: who was a member when it last saw a barrier complete, or joined since.
     witnessed: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// By node: its epoch, and whether it came there without a majority.
+    /// By node: its epoch. `forced` has the nodes that reached theirs without a majority.
     epochs: BTreeMap<NodeId, Epoch>,
     forced: BTreeSet<NodeId>,
-    /// By node: of whom it knows that they had all copies: the members of then, or those that let it in.
+    /// By node: the members that it knows to have held all copies. These are the members at its
+    /// last barrier, or those that admitted it.
     whole: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// The nodes that have joined before a barrier, and seen none since. They do not know whether the copies are on different machines.
     newcomers: BTreeSet<NodeId>,
-    /// Where each member ever ran.
+    /// The machine of each member that ever ran.
     machines: BTreeMap<NodeId, u64>,
 }
 
@@ -54,17 +57,18 @@ impl PossibleLoss {
         }
     }
 
-    /// Whether an answer may show that something is lost.
+    /// Whether an answer may reveal a loss.
     pub fn may_show(&self) -> bool {
         self.allowed && (!self.refuses || self.is_accepted)
     }
 
-    /// Whether nobody is lost since the last sync.
+    /// Whether no node was lost since the last sync.
     pub fn is_none(&self) -> bool {
         self.lost.is_empty()
     }
 
-    /// Whether the copies stand the loss of one machine with all these nodes, since others of the `holders` ran elsewhere.
+    /// Whether all `lost` nodes ran on one machine, and the copies survive its loss since some of
+    /// the `holders` ran elsewhere.
     fn are_one_machine<'a>(
         &self,
         mut lost: impl Iterator<Item = &'a NodeId>,
@@ -77,7 +81,7 @@ impl PossibleLoss {
             && holders.any(|id| self.machines.get(id) != Some(machine))
     }
 
-    /// A node installs a view, which is the latest `of_line` or not.
+    /// A node installs a view. `of_line`: whether it is the latest view of the current cluster.
     pub fn installed(&mut self, node: &NodeId, view: &View, of_line: bool) {
         let machine = |member: &Member| Some((member.id.clone(), member.site?.machine));
         self.machines
@@ -101,7 +105,7 @@ impl PossibleLoss {
             return;
         }
         self.basis.extend(view.ids().cloned());
-        // Who is not in it any more is lost with all that it has.
+        // A node that is no longer in the view is lost, with all its data.
         let out = |id: &&NodeId| !view.contains(id);
         let gone: Vec<NodeId> = self.basis.iter().filter(out).cloned().collect();
         gone.iter().for_each(|id| self.gone(id));
@@ -117,7 +121,7 @@ impl PossibleLoss {
         }
     }
 
-    /// A node stopped for good, and had handed everything over or not.
+    /// A node stopped for good, with or without a complete handover.
     pub fn left(&mut self, id: &NodeId, handed_over: bool) {
         if handed_over {
             self.left.insert(id.clone());
@@ -127,7 +131,7 @@ impl PossibleLoss {
         }
     }
 
-    /// Every member of the latest view has said that its copies are in place.
+    /// Every member of the latest view has reported that its copies are in place.
     pub fn synced(&mut self, view: &View) {
         if view.ids().any(|id| self.lost.contains(id)) {
             return;
@@ -146,12 +150,13 @@ impl PossibleLoss {
         self.newcomers.remove(node);
     }
 
-    /// The survivors go on without a majority, or a cluster begins anew: what only the others held is lost.
+    /// The survivors continue without a majority, or a cluster bootstraps anew. Data that only the
+    /// others held is lost.
     pub fn given_up(&mut self) {
         self.allowed = true;
     }
 
-    /// A node says that something may be lost, with those.
+    /// A node reports a possible loss with the members in `gone`.
     pub fn told(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) -> Verdict {
         self.is_told = true;
         self.tellers.insert(node.clone());
@@ -179,7 +184,8 @@ impl PossibleLoss {
         Ok(())
     }
 
-    /// After healing: what was acknowledged for a key and is not there.
+    /// After healing: checks that a loss was reported, if acknowledged operations of a key are
+    /// `missing`.
     pub fn lost(&self, key: usize, missing: &[OpId]) -> Verdict {
         if missing.is_empty() || self.is_told {
             return Ok(());

@@ -3,16 +3,18 @@ use std::collections::BTreeMap;
 use super::super::calls::Counted;
 use super::{Op, OpId, Verdict};
 
-/// Answers are linearizable per key, reads included (`statekeeper::protocol`, 'Lease': why reads need it as well).
+/// Answers are linearizable per key, including reads. **Lease** of `statekeeper::protocol` is why
+/// reads need a lease too.
 ///
-/// A key is a list to which each write appends itself, and gets its place; a read gets the whole list. So the order
-/// is known: it is linearizable if every place has one operation in all answers, and whoever began after another one
-/// was answered sees at least as much, and a write more.
+/// A key is a list. Each write appends itself and gets its position, and a read gets the whole
+/// list. So the order is known. The history is linearizable if every position has the same
+/// operation in all answers, and an operation that began after another was answered sees at least
+/// as much, and more if it is a write.
 #[derive(Debug, Default)]
 pub struct ReadsLinearizable {
     /// By key: the highest count that any client has seen.
     seen: BTreeMap<usize, u64>,
-    /// By key and place: the operation there, by the first answer that told.
+    /// By key and position: the operation there, according to the first answer that showed it.
     places: BTreeMap<(usize, u64), OpId>,
 }
 

@@ -1,12 +1,13 @@
-//! **Ringing** of `statekeeper::protocol`: the call of a timer changes the state once, and not before its time. After healing, every timer
-//! of a surviving state has rung, unless its call was condemned.
+//! **Timer firing** of `statekeeper::protocol`: a timer's call changes the state once, and not
+//! before its time. After healing, every timer of a surviving state has fired, unless its call was
+//! quarantined.
 
 use std::collections::BTreeSet;
 
 use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
-/// The operations whose timers were condemned.
+/// The operations whose timers were quarantined.
 #[derive(Debug, Default)]
 pub struct Timers(BTreeSet<OpId>);
 
@@ -26,7 +27,7 @@ impl Timers {
     }
 }
 
-/// The call of a timer has appended itself to this log.
+/// A timer's call has appended itself to this log.
 pub fn rings(due_ms: u64, now_ms: u64, log: &[OpId]) -> Verdict {
     let (ring, before) = log.split_last().expect("the call is in the log");
     if before.contains(ring) {

@@ -1,14 +1,14 @@
-//! **Watchers** of `statekeeper::protocol`: a node that has asked for the version of a server is told of the next change without asking
-//! again, if nothing has disturbed the cluster since it asked.
+//! **Watchers** of `statekeeper::protocol`: a node that has asked for the version of an actor is
+//! notified of the next change without polling, if the cluster has been quiescent since it asked.
 
 use std::collections::BTreeMap;
 
 use super::Verdict;
 
-/// How much later than a client the watcher may hear of a change. The owner tells both at once.
+/// How much later than a client the watcher may learn of a change. The owner notifies both at once.
 const TOLD_WITHIN_MS: u64 = 100;
 
-/// The nodes that have not been told of a change since they last asked, by process.
+/// The nodes that have not been notified of a change since they last asked, by process.
 #[derive(Debug, Default)]
 pub struct Watchers(BTreeMap<u64, Watch>);
 
@@ -16,9 +16,9 @@ pub struct Watchers(BTreeMap<u64, Watch>);
 struct Watch {
     key: usize,
     asked_at: u64,
-    /// How many operations the key had by the answer.
+    /// How many operations the key had according to the answer.
     count: Option<u64>,
-    /// When a client first saw more of them.
+    /// When a client first saw more operations.
     changed_at: Option<u64>,
 }
 
@@ -35,14 +35,14 @@ impl Watchers {
         );
     }
 
-    /// The watcher of a process has its answer.
+    /// The watcher of a process gets its answer.
     pub fn sees(&mut self, process: u64, count: u64) {
         if let Some(watch) = self.0.get_mut(&process) {
             watch.count = Some(count);
         }
     }
 
-    /// A client sees that a key has so many operations.
+    /// A client sees that a key has this many operations.
     pub fn client_sees(&mut self, key: usize, count: u64, now: u64) {
         for watch in self.0.values_mut() {
             if watch.key == key && watch.count.is_some_and(|seen| seen < count) {
@@ -51,12 +51,12 @@ impl Watchers {
         }
     }
 
-    /// A process is told of a change. Returns when it asked, unless it was told before.
+    /// A process is notified of a change. Returns when it asked, unless it was already notified.
     pub fn told(&mut self, process: u64) -> Option<u64> {
         self.0.remove(&process).map(|watch| watch.asked_at)
     }
 
-    /// Nothing has disturbed the cluster `since` then.
+    /// The cluster has been quiescent `since` that time.
     pub fn is_calm(&self, since: u64, now: u64) -> Verdict {
         for (
             process,

@@ -1,4 +1,4 @@
-//! Bugs of the rules for outages, each as a scene of its own.
+//! Regression tests for bugs in the outage rules, each as an explicit scenario.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{Folder, Found, Note, Roll};
@@ -33,7 +33,8 @@ fn two_paused_nodes_lose_nothing() -> Result<(), String> {
     run.heal()
 }
 
-/// A member dies while another one leaves. The proposer still hears the leaver, and evicts it since two others do not.
+/// A member dies while another one leaves. The proposer still reaches the leaver, but evicts it
+/// since two others do not.
 #[test]
 fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), String> {
     let mut run = five_nodes()?;
@@ -58,7 +59,8 @@ fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), 
     Ok(())
 }
 
-/// The member was admitted, and died before it heard of that. So it still has the store of its former incarnation, which is outdated.
+/// The member was admitted, and died before it learned of that. So it still has the outdated store
+/// of its former incarnation.
 #[test]
 fn a_member_that_died_at_its_admission_counts_as_back() {
     let outdated = Note {
@@ -69,7 +71,8 @@ fn a_member_that_died_at_its_admission_counts_as_back() {
     assert!(returns(7, outdated).back.is_none(), "this is an old copy");
 }
 
-/// The member vanished before its disk had all copies. It came back, its disk got a base during the outage, and the power went.
+/// The member vanished before its disk had all copies. It returned, its disk got a base during the
+/// outage, and the power failed.
 #[test]
 fn a_base_from_the_outage_makes_no_witness() {
     assert!(returns(7, note(5, 5)).has_all);
@@ -77,7 +80,7 @@ fn a_base_from_the_outage_makes_no_witness() {
     assert!(!returns(7, note(8, 8)).has_all);
 }
 
-/// Five calm nodes with one backup, whose clients have written for a while.
+/// Five quiescent nodes with one backup, whose clients have written for a while.
 fn five_nodes() -> Result<Run, String> {
     let mut cluster = Cluster::new(1, Planted::NONE, false);
     let plan = &mut cluster.plan;
@@ -89,7 +92,7 @@ fn five_nodes() -> Result<Run, String> {
     Ok(run)
 }
 
-/// The note of a store in that epoch and with that base.
+/// The manifest of a store in that epoch and with that base.
 fn note(epoch: u64, base: u64) -> Note {
     Note {
         cluster: ClusterId(1),
@@ -101,7 +104,8 @@ fn note(epoch: u64, base: u64) -> Note {
     }
 }
 
-/// What a cold start says of one of two missing members, whose store has this note. The others have heard of so many `changes`.
+/// What a cold start concludes about one of two missing members, whose store has this manifest. The
+/// others know of this many `changes`.
 fn returns(changes: u64, its_note: Note) -> Absent {
     let absent = |name, folder| Absent {
         life: NodeId::new(name, 1),

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Sets a timer at the time 0.
+/// Sets a timer at time 0.
 fn set(name: &str, due: u64, every: u64) -> TimerChange {
     TimerChange::Set(Timer {
         name: name.into(),
