@@ -1,8 +1,8 @@
-//! What travels of a call: the request that a server gets, and the outcome that its client gets; and the way out of a handler to
-//! other servers.
+//! The payload format of calls: the request that an actor receives, and the outcome that its client
+//! receives. Also the transport trait through which clients and handlers call actors.
 //!
 //! ```text
-//!   request:  [id of the client]  [who waits, if a handler asks]  what is asked  …
+//!   request:  [id of the client]  [call chain, if a handler calls]  operation  …
 //!   outcome:  answer, or the reason why there is none
 //! ```
 
@@ -38,81 +38,87 @@ pub(crate) use outcome::{
 };
 pub(crate) use timers::ListedTimer;
 
-/// The first byte of what is asked: handle this call.
+/// The opcode, the first byte of an operation: handle this call.
 const CALL: u8 = 0;
-/// A handler asks. A number of its call and the hashes of the servers that wait for the answer follow, and then what it asks.
+/// The caller is a handler. The number of its call and the call chain follow, and then the
+/// operation.
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-// 3 and 4 are the requests that a part knows: see `protocol/part/requests.rs`.
-/// Say at once for whom the handler waits: see [`Question`].
+// 3 and 4 are the requests that a shard interprets: see `protocol/part/requests.rs`.
+/// A deadlock probe: see [`Question`].
 const WHOM: u8 = 5;
 /// List the timers.
 const TIMERS: u8 = 6;
-/// Take the content of an import. A byte says whether it replaces a state; the content follows.
+/// Apply the content of an import. One byte follows for whether it replaces a state, and then the
+/// content.
 const IMPORT: u8 = 7;
-/// Tell the state.
+/// Return the state.
 const STATE: u8 = 8;
 
-/// See [`arrival`]. The second byte tells it from a request for the timers.
+/// See [`arrival`]. The second byte distinguishes it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
 
-/// The most servers that wait for each other's answers and are recognised when a call comes back to one of them. In a longer
-/// chain, the call waits until its client gives up.
+/// The longest call chain in which a cycle is detected. In a longer chain, a call that returns to a
+/// waiting actor blocks until it times out.
 pub(crate) const WAITING_MAX: usize = 256;
 
-/// The hashes of the servers that wait for a call, the one that called first at the front.
+/// The call chain: the key hashes of the actors that wait for a call, the first caller at the
+/// front.
 pub(crate) type Waiting = SmallVec<[u64; 2]>;
 
-/// The call of a handler that waits for the answer.
+/// A call whose answer a handler waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct HandlersCall {
-    /// The hash of its server.
+    /// The key hash of the calling actor.
     pub(crate) caller: u64,
-    /// A number of this call alone.
+    /// A number that is unique to this call.
     pub(crate) number: u64,
 }
 
 thread_local! {
-    /// The hash of the server whose handler this thread runs.
+    /// The key hash of the actor whose handler is running on this thread.
     static RUNNING: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Sets the server whose handler this thread runs, and returns the one before.
+/// Sets the actor whose handler is running on this thread, and returns the previous one.
 pub(crate) fn set_running(server: Option<u64>) -> Option<u64> {
     RUNNING.replace(server)
 }
 
-/// The server whose handler this thread runs. It may call others through a node instead of its context.
+/// The actor whose handler is running on this thread. A handler may call other actors through a
+/// node instead of its context.
 pub(crate) fn running() -> Option<u64> {
     RUNNING.get()
 }
 
-/// What a request asks its server to do.
+/// What a request asks its actor to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Operation<'a> {
-    /// Handle this encoded call.
+    /// Handle this serialized call.
     Call {
-        /// The servers that wait for the answer.
+        /// The chain of actors that wait for the answer.
         waiting: Waiting,
         /// The call.
         call: &'a [u8],
     },
     /// Delete the state.
     Delete,
-    /// Handle the call of a timer, if that is still due.
+    /// Handle a timer's call, if the timer is still due.
     Timer,
-    /// Say for whom the handler waits. A busy server answers at once: see [`Question`].
+    /// A deadlock probe: report whom the handler waits for. An actor answers at once, even if it is
+    /// not idle: see [`Question`].
     Whom,
-    /// Say which version the state has. The part tells the node that asked of the next change: see [`requests::watcher`].
+    /// Return the version of the state. The shard notifies the requesting node of the next change:
+    /// see [`requests::watcher`].
     Version,
     /// List the timers.
     Timers,
-    /// Tell the state, as it is written.
+    /// Return the serialized state.
     State,
-    /// Take an encoded content of an import. Answers whether the server existed.
+    /// Apply the serialized content of an import. Answers whether the actor existed.
     Import {
-        /// Whether a server that exists takes it, too.
+        /// Whether to overwrite an existing actor.
         replaces: bool,
         /// See `transfer.rs`.
         content: &'a [u8],
@@ -120,7 +126,7 @@ pub(crate) enum Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// Reads what a request asks. None if no node of this release writes such a request.
+    /// Parses the operation of a request. None if no node of this release sends such a request.
     pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
         let (_, waiting, asked) = read_waiting(asked)?;
         let (&what, rest) = asked.split_first()?;
@@ -146,7 +152,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// A request that has an answer although its actor does not exist.
+/// A request that has an answer even if its actor does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Probe {
     Delete,
@@ -155,7 +161,8 @@ pub(crate) enum Probe {
 }
 
 impl Probe {
-    /// None also for a request with the id of a client, since a deleted actor may remember another answer to that.
+    /// Also None for a request with a client's id, since a deleted actor may have another answer to
+    /// it in its dedup window.
     pub(crate) fn of(request: &Request) -> Option<Self> {
         match read_waiting(request.call()).filter(|_| !request.once)?.2 {
             [DELETE] => Some(Self::Delete),
@@ -165,7 +172,7 @@ impl Probe {
         }
     }
 
-    /// Its outcome at an actor that does not exist.
+    /// The outcome if the actor does not exist.
     pub(crate) fn outcome_if_absent(self) -> Result<Blob, CallError> {
         let outcome = match self {
             Self::Delete => answered(&false),
@@ -176,7 +183,8 @@ impl Probe {
     }
 }
 
-/// Reads the number of a handler's call, and who waits for the answer. Returns what is asked as well.
+/// Parses the number of a handler's call and the call chain. Also returns the operation that
+/// follows.
 fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
     let mut waiting = Waiting::new();
     let [OF_HANDLER, rest @ ..] = asked else {
@@ -192,14 +200,14 @@ fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
     Some((u64::from_le_bytes(*number), waiting, rest))
 }
 
-/// The call that a request is, if a handler waits for its answer.
+/// The caller and number of a request, if a handler waits for its answer.
 pub(crate) fn of_handler(request: &Request) -> Option<HandlersCall> {
     let (number, waiting, _) = read_waiting(request.call())?;
     let caller = *waiting.last()?;
     Some(HandlersCall { caller, number })
 }
 
-/// Begins a request: the id of the client, and who waits for the answer.
+/// Writes the header of a request: the client's id, and the call chain.
 fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
     if let Some(id) = once {
         to.extend(<[u8; 16]>::from(id));
@@ -213,7 +221,7 @@ fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
     }
 }
 
-/// Writes the request of a client. With `once`, its retries are recognised by that id.
+/// Serializes a client's request. With `once`, its retries are deduplicated by that id.
 pub(crate) fn request(
     once: Option<RequestId>,
     waiting: &[u64],
@@ -227,7 +235,7 @@ pub(crate) fn request(
     Ok(request_of(payload, once.is_some()))
 }
 
-/// Checks that the server will read the same call.
+/// Checks that the actor will deserialize the same call.
 pub(crate) fn checked<T: Serialize + DeserializeOwned>(
     request: Request,
     call: &T,
@@ -236,12 +244,12 @@ pub(crate) fn checked<T: Serialize + DeserializeOwned>(
     Ok(request)
 }
 
-/// The request to delete a server.
+/// The request to delete an actor.
 pub(crate) fn delete() -> Request {
     request_of(Blob::from(&[DELETE]), false)
 }
 
-/// The request for the timers of a server.
+/// The request for the timers of an actor.
 pub(crate) fn timers() -> Request {
     request_of(Blob::from(&[TIMERS]), false)
 }
@@ -256,22 +264,22 @@ pub(crate) fn is_arrival(request: &Request) -> bool {
     request.call() == ARRIVAL
 }
 
-/// The request for the state of a server.
+/// The request for the state of an actor.
 pub(crate) fn state() -> Request {
     request_of(Blob::from(&[STATE]), false)
 }
 
-/// The request to take an encoded content of an import.
+/// The request to apply the serialized content of an import.
 pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
     request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
 }
 
-/// Why a request fails that this release cannot read.
+/// The failure for a request that this release cannot parse.
 pub(crate) fn of_another_release() -> CallFailure {
     CallFailure::Codec("another release sent it".to_owned())
 }
 
-/// The same request, from a client with this id, or from a handler for which these servers wait.
+/// The same request, with this client id and this call chain.
 pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u64]) -> Request {
     let mut payload = Vec::new();
     begin(once, waiting, &mut payload);
@@ -279,45 +287,45 @@ pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u6
     request_of(payload.into(), once.is_some())
 }
 
-/// The request with an encoded call, under an id of its client.
+/// The request for a serialized call, with a client's id.
 pub(crate) fn of_encoded(once: RequestId, call: &[u8]) -> Request {
     let payload = [&<[u8; 16]>::from(once)[..], &[CALL], call].concat();
     request_of(payload.into(), true)
 }
 
-/// The request with an encoded call.
+/// The request for a serialized call, without an id.
 pub(crate) fn without_id(call: &[u8]) -> Request {
     request_of([&[CALL], call].concat().into(), false)
 }
 
-/// A question about the call of a handler. The server that has the call answers at once, also if it is busy: whether the call is in its
-/// queue, and for whom its own handler waits.
+/// A deadlock probe about a handler's call. The called actor answers at once, even if it is not
+/// idle: whether the call is in its queue, and whom its own handler waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Question {
     /// The number of the call.
     pub(crate) number: u64,
-    /// Whether to refuse the call first, if it is in the queue.
+    /// Whether to abort the call first, if it is still queued.
     pub(crate) refuses: bool,
 }
 
 impl Question {
-    /// The request that asks this.
+    /// The request that carries this probe.
     pub(crate) fn request(self) -> Request {
         let payload = [&[WHOM, self.refuses.into()][..], &self.number.to_le_bytes()].concat();
         request_of(payload.into(), false)
     }
 
-    /// Whether this request is the call that the question is about.
+    /// Whether this request is the call that the probe is about.
     pub(crate) fn is_about(self, request: &Request) -> bool {
         of_handler(request).is_some_and(|call| call.number == self.number)
     }
 
-    /// The outcome of a call that a question has refused.
+    /// The outcome of a call that a probe has aborted.
     pub(crate) fn refusal() -> Blob {
         failed(&CallFailure::Passing(Passing::Loop))
     }
 
-    /// The question that a request asks.
+    /// Parses the probe in a request, if it is one.
     pub(crate) fn read(request: &Request) -> Option<Self> {
         let [WHOM, refuses, number @ ..] = request.call() else {
             return None;
@@ -334,20 +342,23 @@ fn request_of(payload: Blob, once: bool) -> Request {
     }
 }
 
-/// The version of a server's state. It grows with each change, whichever node makes it.
+/// The version of an actor's state. It grows with each change, whichever node makes it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub struct Version {
-    /// The epoch in which its node became the owner. This must be the first field, since versions are ordered by it first.
+    /// The epoch in which the actor's node became the owner. This must be the first field, since
+    /// versions are ordered by it first.
     pub generation: u64,
     /// Counts the changes.
     pub number: u64,
 }
 
-/// Carries calls to their servers, and has the time and the chance that they need. A node does, or a simulation.
+/// The transport that carries calls to their actors. It also provides the clock and the RNG for
+/// calls. A node implements it, and so does the simulation.
 pub(crate) trait Calls: Send + Sync {
-    /// Begins a call. Its outcome may be there at once. If the client stops waiting for it, the call goes on.
+    /// Begins a call. The outcome may be available at once. If the client stops waiting, the call
+    /// continues.
     ///
     /// # Errors
     /// The call was not carried out.
@@ -358,10 +369,10 @@ pub(crate) trait Calls: Send + Sync {
         patience: Option<Duration>,
     ) -> Result<Asked, CallError>;
 
-    /// Waits until all keepers have this version of a server that lives here.
+    /// Waits until all keepers have this version of a local actor.
     ///
     /// # Errors
-    /// The server lives elsewhere by now, or its keepers did not answer in time.
+    /// The actor has moved, or its keepers did not answer in time.
     fn backed_up(
         &self,
         key: KeyRef<'_>,
@@ -369,14 +380,14 @@ pub(crate) trait Calls: Send + Sync {
         patience: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>>;
 
-    /// The latest version of a server that this node has heard of. It follows the changes.
+    /// Subscribes to the latest version of an actor that this node has seen.
     ///
     /// # Errors
     /// The node has stopped.
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError>;
 
-    /// Checks that all disks can take an answer, before its call is made. Returns the epoch of that moment. A simulation has no disks
-    /// that could lag.
+    /// Checks that all disks can take a durable call, before the call is made. Returns the current
+    /// epoch. A simulation has no disks that could lag.
     ///
     /// # Errors
     /// The call must not be made.
@@ -387,7 +398,7 @@ pub(crate) trait Calls: Send + Sync {
     /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
     ///
     /// # Errors
-    /// Nobody knows whether the answer would survive a power cut.
+    /// It is unknown whether the answer would survive a power loss.
     fn on_disk(
         &self,
         _since: Epoch,
@@ -396,22 +407,22 @@ pub(crate) trait Calls: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// What counts the calls of that server type. None if nothing does.
+    /// The call metrics of that actor type. None if calls are not counted.
     fn meter(&self, _kind: Kind, _name: &'static str) -> Option<&meter::Meter> {
         None
     }
 
-    /// Whether the node has begun to leave, or has left. No retry helps then.
+    /// Whether the node has begun to leave, or has left. Retrying is then useless.
     fn is_leaving(&self) -> bool {
         false
     }
 
-    /// The time since 1970.
+    /// The Unix time in milliseconds.
     fn now_ms(&self) -> u64 {
         clock::now_ms()
     }
 
-    /// Waits so long.
+    /// Sleeps for that time.
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         Box::pin(tokio::time::sleep(time))
     }
@@ -424,9 +435,9 @@ pub(crate) trait Calls: Send + Sync {
 
 /// A call that was begun.
 pub(crate) enum Asked {
-    /// Its outcome.
+    /// The outcome is already available.
     Now(Blob),
-    /// It waits for its outcome.
+    /// The outcome is pending.
     Later(BoxFuture<'static, Result<Blob, CallError>>),
 }
 
@@ -435,7 +446,7 @@ impl Asked {
     pub(crate) async fn outcome(self) -> Result<Blob, CallError> {
         match self {
             Self::Now(outcome) => {
-                // A client that asks in a loop, and never waits, must let others have the thread.
+                // A client that calls in a loop and never suspends must still yield the thread.
                 tokio::task::coop::consume_budget().await;
                 Ok(outcome)
             }
@@ -444,17 +455,18 @@ impl Asked {
     }
 }
 
-/// What a handler shares with the servers that it calls. It outlives the handler if the application keeps such a server.
+/// The state that a handler shares with the handles through which it calls other actors. It
+/// outlives the handler if the application keeps such a handle.
 pub(crate) struct Handler {
-    /// Its server, and the version that it began with.
+    /// The handler's actor, and the version that the handler began with.
     server: (Key, Version),
-    /// Whether that version is backed up.
+    /// Whether that version is replicated.
     is_backed_up: AtomicBool,
-    /// The servers that wait for what the handler calls: its own server comes last.
+    /// The call chain for the handler's calls. Its own actor comes last.
     waiting: Waiting,
-    /// The casts that leave once the state is backed up. None after the handler has ended.
+    /// The casts to send once the state is replicated. None after the handler has ended.
     casts: Mutex<Option<Vec<Cast>>>,
-    /// How the last call of the handler ended, if it failed.
+    /// The error of the handler's last failed call.
     failure: Mutex<Option<CallError>>,
 }
 
@@ -470,7 +482,7 @@ impl Handler {
         })
     }
 
-    /// The servers that wait for the handler. None does once it has ended.
+    /// The call chain for the handler's calls. Empty once the handler has ended.
     pub(crate) fn waiting(&self) -> &[u64] {
         match lock(&self.casts).is_some() {
             true => &self.waiting,
@@ -478,7 +490,8 @@ impl Handler {
         }
     }
 
-    /// Waits until what the handler began with is backed up. Others must not hear of changes that can still be lost.
+    /// Waits until the version that the handler began with is replicated. Other actors must not
+    /// observe changes that can still be lost.
     pub(crate) async fn backed_up(
         &self,
         calls: &dyn Calls,
@@ -492,7 +505,8 @@ impl Handler {
         Ok(())
     }
 
-    /// Keeps a cast until the state is backed up. Returns it if the handler has ended: it can leave at once.
+    /// Holds a cast until the state is replicated. If the handler has ended, returns the cast,
+    /// which can be sent at once.
     pub(crate) fn keep(&self, cast: Cast) -> Option<Cast> {
         match &mut *lock(&self.casts) {
             Some(casts) => {
@@ -503,12 +517,12 @@ impl Handler {
         }
     }
 
-    /// Notes that a call of the handler failed.
+    /// Records that one of the handler's calls failed.
     pub(crate) fn note_failure(&self, error: &CallError) {
         *lock(&self.failure) = Some(error.clone());
     }
 
-    /// How the last call that failed ended.
+    /// The error of the last failed call.
     pub(crate) fn last_failure(&self) -> Option<CallError> {
         lock(&self.failure).clone()
     }

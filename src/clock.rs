@@ -3,23 +3,23 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-/// The time since 1970.
+/// The time since the Unix epoch.
 pub(crate) fn now() -> Duration {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.unwrap_or_default()
 }
 
-/// The time since 1970 in milliseconds.
+/// The Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
     u64::try_from(now().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A time that is given in milliseconds since 1970.
+/// Converts a Unix time in milliseconds.
 pub(crate) fn from_ms(ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
 }
 
-/// The milliseconds since 1970, rounded up. 0 for a time before.
+/// The Unix time in milliseconds, rounded up. 0 for a time before 1970.
 pub(crate) fn to_ms(time: SystemTime) -> u64 {
     ms_of(
         time.duration_since(SystemTime::UNIX_EPOCH)
@@ -27,12 +27,12 @@ pub(crate) fn to_ms(time: SystemTime) -> u64 {
     )
 }
 
-/// The milliseconds of a duration, rounded up, so that no timer rings early.
+/// The milliseconds of a duration, rounded up, so that no timer fires early.
 pub(crate) fn ms_of(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// Shows a time, given in milliseconds since 1970, as `2026-12-21T20:08:41Z`.
+/// Formats a Unix time in milliseconds as `2026-12-21T20:08:41Z`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Utc(pub(crate) u64);
 

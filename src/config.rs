@@ -12,7 +12,8 @@ use crate::error::StartError;
 pub use crate::protocol::members::{OnPossibleLoss, Timings};
 pub use crate::protocol::types::Millis;
 
-/// The ports that a node chooses from by itself. The first one is also the port that other machines are expected to listen on.
+/// The ports from which a node chooses by default. The first one is also the port on which nodes of
+/// other machines are expected to listen.
 pub const PORTS: std::ops::RangeInclusive<u16> = 21_500..=21_999;
 
 /// The configuration of a node.
@@ -22,62 +23,74 @@ pub struct Config {
     pub name: String,
     /// Where to listen; loopback and the first free port of [`PORTS`] if not given.
     pub listen: Option<SocketAddr>,
-    /// The nodes to form a cluster with, as `NAME`, `NAME@HOST` or `NAME@HOST:PORT`. Give all nodes the same list: a node skips
-    /// its own name. A cluster begins when all of them are there; nobody waits for nodes of this machine that do not run. After
-    /// that, a node that starts joins the nodes that are left.
+    /// The seed nodes to form a cluster with, as `NAME`, `NAME@HOST` or `NAME@HOST:PORT`. Give all
+    /// nodes the same list: a node skips its own name. A cluster bootstraps when all of them are
+    /// present, but does not wait for nodes of this machine that are not running. After that, a
+    /// node that starts joins the remaining nodes.
     pub connect: Vec<String>,
-    /// The directory in which this user's nodes on this machine find each other, and in which each node finds its cluster after
-    /// a restart. If not given, it is the variable `STATEKEEPER_DATA`, or else `~/.local/state/statekeeper`. It has to be on this machine, and
+    /// The data directory, through which this user's nodes on this machine discover each other, and
+    /// in which each node finds its cluster after a restart. The default is the variable
+    /// `STATEKEEPER_DATA`, or else `~/.local/state/statekeeper`. It must be on this machine, and
     /// should survive a reboot.
     pub data: Option<PathBuf>,
-    /// The file of the shared secret; `~/.statekeeper.cookie` if not given, made at the first start.
+    /// The file with the shared secret. The default is `~/.statekeeper.cookie`, created at the
+    /// first start.
     pub cookie_file: Option<PathBuf>,
-    /// Whether a crash leaves a file, with the state before and the call: see [`testing::replay`](crate::testing::replay).
+    /// Whether a crash writes a file with the call and the state before it: see
+    /// [`testing::replay`](crate::testing::replay).
     pub crash_files: bool,
-    /// The release of your application, for these files.
+    /// The release of your application, recorded in crash files.
     pub release: String,
-    /// How to run this node's guardian: a program, which calls [`guardian::watch`](crate::guardian::watch), and its arguments.
-    /// Without a guardian, after a crash of this process the others wait until its lease has run out.
+    /// The command that runs this node's guardian: a program that calls
+    /// [`guardian::watch`](crate::guardian::watch), and its arguments. Without a guardian, the
+    /// other nodes must wait for this node's lease to expire after its process crashes.
     pub guardian: Option<Vec<OsString>>,
-    /// How many backups each server has, each on another node: 1 to 7. A cluster takes another number over when all its nodes were
-    /// started with it; the same is true for [`on_possible_loss`](Self::on_possible_loss), and for the lease and the promise in
-    /// [`timings`](Self::timings). So restart one node after the other.
+    /// How many backups (replicas) each actor has, each on a different node: 1 to 7. A cluster
+    /// adopts a new number once all its nodes were started with it. The same holds for
+    /// [`on_possible_loss`](Self::on_possible_loss), and for the lease and the promise in
+    /// [`timings`](Self::timings). So change them with a rolling restart.
     pub backups: usize,
-    /// Heartbeat, lease, suspicion and the like.
+    /// The heartbeat interval, the lease duration, the failure detector's timeout and similar
+    /// timings.
     pub timings: Timings,
-    /// What the survivors do when more nodes vanished at once than the backups survive.
+    /// What the survivors do when more nodes are lost at once than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
-    /// How long a call waits for its reply. After that, its outcome is unknown.
+    /// The timeout of a call. After it, the call's outcome is unknown.
     pub call_timeout: Duration,
-    /// A server that gets no call for this long goes to rest: the server ends, its records stay, and the next request, on any
-    /// node, brings it back. Zero: no server goes to rest for being idle.
+    /// The idle timeout. An actor that gets no call for this long is passivated: it stops, its
+    /// records stay, and the next request, on any node, reactivates it. Zero disables passivation
+    /// of idle actors.
     pub idle: Duration,
-    /// How many servers this node may have, owned or as backups, before it refuses new ones
-    /// ([`CallError::Full`](crate::CallError::Full)). Existing servers go on. Each node decides this for its share of all names.
-    /// So a node that gets all the calls may have this many servers from each node's share.
+    /// How many actors this node may hold, as owner or as keeper, before it refuses new ones
+    /// ([`CallError::Full`](crate::CallError::Full)). Existing actors keep working. Each node
+    /// enforces the limit for the keys whose home it is. So a node that gets all the calls may own
+    /// this many actors from each home.
     pub actors_max: usize,
-    /// The most servers that are awake on this node. When there are more, some go to rest early, even if they have not been
-    /// [`idle`](Self::idle) for long.
+    /// The most active actors on this node. Beyond that, some are passivated early, before their
+    /// [`idle`](Self::idle) timeout.
     pub awake_max: usize,
-    /// The most requests that wait on this node, in equal shares for the parts of the key space. The node's threads may exceed
-    /// this by one request each. Further requests are refused as overloaded.
+    /// Backpressure: the most requests that may wait on this node, divided equally among the
+    /// shards. Each of the node's threads may exceed this by one request. Further requests are
+    /// refused as overloaded.
     pub waiting_max: usize,
-    /// The most bytes of requests, replies and messages that wait on this node, in all its queues together, in equal shares for
-    /// the parts of the key space. A request counts some 0.5 KiB more than its call. Requests that would exceed this are
-    /// refused as overloaded, whoever sent them. At least [`WAITING_BYTES_MIN`]. Data on its way to or from other nodes is not
-    /// included: up to 64 MiB to each node, and up to 112 MiB from it.
+    /// Backpressure: the most bytes of requests, replies and messages that may wait in all queues
+    /// of this node, divided equally among the shards. A request counts about 0.5 KiB more than its
+    /// call. Requests that would exceed this are refused as overloaded, whoever sent them. At least
+    /// [`WAITING_BYTES_MIN`]. Network buffers are not included: up to 64 MiB to each node, and up
+    /// to 112 MiB from it.
     pub waiting_bytes_max: usize,
 }
 
-/// The least [`Config::waiting_bytes_max`]: each part of the key space must have room for a call and its reply of the largest
-/// size.
+/// The minimum of [`Config::waiting_bytes_max`]: each shard must have room for a call and a reply
+/// of the largest size.
 pub const WAITING_BYTES_MIN: usize = 64 * 1024 * 1024;
 
-/// What a server and its record take at least, as `benches/memory.rs` measures it: for the defaults in a container.
+/// The minimum memory of an active actor and of its record, as `benches/memory.rs` measures it.
+/// Used for the defaults in a container.
 const AWAKE_BYTES: usize = 12 * 1024;
 const RECORD_BYTES: usize = 256;
 
-/// The most backups of one server.
+/// The most backups of one actor.
 const BACKUPS_MAX: usize = 7;
 
 impl From<&str> for Config {
@@ -95,14 +108,15 @@ impl From<String> for Config {
 impl Config {
     /// The defaults for a node of that name.
     ///
-    /// If the memory of this process is limited, as in a container, three of them follow the limit: `actors_max` takes at most half of
-    /// it, `awake_max` a quarter, and `waiting_bytes_max` an eighth. That counts small states. Larger ones meet the
-    /// [memory budget](crate::guide::memory) first.
+    /// If the memory of this process is limited, as in a container, three defaults scale with the
+    /// limit: `actors_max` takes at most half of it, `awake_max` a quarter, and `waiting_bytes_max`
+    /// an eighth. That assumes small states. Larger ones reach the [memory
+    /// budget](crate::guide::memory) first.
     pub fn new(name: impl Into<String>) -> Self {
         Self::within(memory::limit().unwrap_or(usize::MAX), name)
     }
 
-    /// The defaults for a node that may have so many bytes of memory.
+    /// The defaults for a node that may use this many bytes of memory.
     pub(crate) fn within(memory: usize, name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -125,7 +139,7 @@ impl Config {
         }
     }
 
-    /// Checks that the values fit together.
+    /// Validates the configuration.
     ///
     /// # Errors
     /// [`StartError::Timings`], [`StartError::Backups`] and [`StartError::Waiting`].

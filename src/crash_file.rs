@@ -1,5 +1,5 @@
-//! The files that crashes leave: what the server had, and what it was asked. Who has such a file can make the crash happen again,
-//! see [`replay`](crate::testing::replay).
+//! Crash files: the state of a crashed actor, and the call that crashed it.
+//! [`replay`](crate::testing::replay) reproduces the crash from such a file.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -13,24 +13,25 @@ use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
 
-/// The most files in a directory. The oldest ones are deleted, after those that a wrong clock has put into the future.
+/// The most crash files in a directory. Files that a wrong clock has dated in the future are
+/// deleted first, and then the oldest.
 const FILES_MAX: usize = 100;
 
-/// What a crash leaves.
+/// The contents of a crash file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct CrashFile {
     /// The release of the application, as its configuration names it.
     pub(crate) release: String,
-    /// The name of the server type.
+    /// The name of the actor type.
     pub(crate) server: String,
     pub(crate) key: String,
     pub(crate) version: Version,
-    /// The message of the panic, and its place in the source.
+    /// The panic message, and its source location.
     pub(crate) reason: String,
-    /// The state before the call. None if the server was new.
+    /// The state before the call. None if the actor was new.
     pub(crate) state: Option<Blob>,
     pub(crate) call: Blob,
-    /// The time that the handler saw, since 1970. Files of 0.2.2 and before have none.
+    /// The Unix time that the handler saw. Files of 0.2.2 and before have none.
     pub(crate) now_ms: Option<u64>,
     /// The timers that were due by then.
     #[serde(default)]

@@ -1,5 +1,6 @@
-//! How the states, calls and answers of server types are written: in MessagePack, with the names of their fields. So all
-//! attributes of serde work, and a release may add fields. The messages between nodes have another encoding: see `wire.rs`.
+//! Serialization of the states, calls and answers of actor types: MessagePack, with field names. So
+//! all serde attributes work, and a release may add fields. Messages between nodes use another
+//! codec: see `wire.rs`.
 
 use std::fmt::{self, Write};
 
@@ -10,16 +11,19 @@ use smallvec::SmallVec;
 
 use crate::protocol::blob::{self, Blob};
 
-/// The largest state, call or answer, in bytes: 4 MiB. MessagePack writes a number in 1 to 9 bytes, and a name as it is.
+/// The largest serialized state, call or answer, in bytes: 4 MiB. MessagePack stores a number in 1
+/// to 9 bytes, and field names in full.
 pub const VALUE_BYTES_MAX: usize = blob::VALUE_BYTES_MAX;
 
-/// The most arrays and maps within each other. An element of a `Vec` of structs is two levels down.
+/// The maximum nesting depth of arrays and maps. An element of a `Vec` of structs is two levels
+/// down.
 const DEPTH_MAX: usize = 128;
 
-/// No value in MessagePack begins with this byte. Before a state, it says that the version of the state follows.
+/// No MessagePack value begins with this byte. Before a state, it marks that the state's schema
+/// version follows.
 const VERSIONED: u8 = 0xc1;
 
-/// The header of 16 bytes in MessagePack. A number of 128 bits has it, too.
+/// The MessagePack header of a 16-byte string. A 128-bit integer has it too.
 const WIDE: [u8; 2] = [0xc4, 16];
 
 /// Collects the bytes that `write` appends, within [`VALUE_BYTES_MAX`].
@@ -29,18 +33,19 @@ pub(crate) fn collect(
     blob::collect_within(VALUE_BYTES_MAX, write)
 }
 
-/// Appends a value. After an error, a part of it may be there.
+/// Appends a serialized value. After an error, the buffer may hold a piece of it.
 pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), String> {
     let from = to.len();
-    // Inside of `flatten` and of some enums, serde tells every type that the format is for humans. The same must hold outside,
-    // or an `IpAddr` could be written in one way and read in the other.
+    // Inside `flatten` and some enums, serde reports to every type that the format is
+    // human-readable. The same must hold outside, or an `IpAddr` could be serialized one way and
+    // deserialized the other.
     let mut serializer = Serializer::new(&mut *to)
         .with_struct_map()
         .with_human_readable();
     value
         .serialize(&mut serializer)
         .map_err(|error| format!("it cannot be written: {error}"))?;
-    // Each level takes a byte at least.
+    // Each level takes at least one byte.
     if to.len() - from > DEPTH_MAX && !is_sound(&to[from..]) {
         return Err(format!(
             "it has more than {DEPTH_MAX} values within each other"
@@ -49,13 +54,14 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
     Ok(())
 }
 
-/// Checks that a value is read back as the same one, if the `written` bytes may have a number of 128 bits. MessagePack has none: they
-/// are written as 16 bytes. Inside of `flatten` and of some enums, serde reads the bytes first, and then looks for a type that they fit.
+/// Checks that a value survives a round trip, if the `written` bytes may contain a 128-bit integer.
+/// MessagePack has no such integers, so they are serialized as 16 bytes. Inside `flatten` and some
+/// enums, serde buffers the bytes first, and then looks for a type that they fit.
 pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
     value: &T,
     written: &[u8],
 ) -> Result<(), String> {
-    // Texts rarely have the first byte, and this is the fast way to look for one.
+    // Text rarely contains the first byte, and searching for a single byte is fast.
     if !written.contains(&WIDE[0]) || !written.windows(2).any(|start| start == WIDE) {
         return Ok(());
     }
@@ -69,16 +75,16 @@ pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
     }
 }
 
-/// Whether two values of a type differ, as far as their bytes tell.
+/// Whether two values of a type differ, as far as their byte histograms show.
 fn is_other<T: Serialize>(one: &T, other: &T) -> bool {
-    // Unlike MessagePack, postcard and the text for debugging tell such values apart.
+    // Unlike MessagePack, postcard and the debug text distinguish such values.
     match (Histogram::of(one), Histogram::of(other)) {
         (Some(one), Some(other)) => one != other,
         _ => false,
     }
 }
 
-/// Reads a value. Bytes that are left over are an error.
+/// Deserializes a value. Trailing bytes are an error.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if !is_sound(bytes) {
         return Err("it is cut off, has bytes left over, or is nested too deeply".to_owned());
@@ -87,10 +93,10 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be read: {error}"))
 }
 
-/// The name of an encoded call that is a variant of an enum. Nothing else of it is read: that might be the deadly part, and the
-/// log must not show what clients send.
+/// The variant name of a serialized call that is an enum. Nothing else is read: the contents might
+/// be what crashed the node, and the log must not show what clients send.
 pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
-    // MessagePack writes a variant as its name, or as a map from its name to its contents.
+    // MessagePack serializes a variant as its name, or as a map from its name to its contents.
     let name = call.strip_prefix(&[0x81]).unwrap_or(call);
     let (len, rest) = match name {
         [marker @ 0xa0..=0xbf, rest @ ..] => (marker & 0x1f, rest),
@@ -103,7 +109,7 @@ pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
 /// The most characters of a value that are shown.
 const SHOWN_MAX: usize = 200;
 
-/// Shows a value to people.
+/// Formats a serialized value for people.
 pub(crate) fn show(bytes: &[u8]) -> String {
     let mut text = String::new();
     if show_next(bytes, DEPTH_MAX, &mut text).is_none() {
@@ -112,7 +118,8 @@ pub(crate) fn show(bytes: &[u8]) -> String {
     text
 }
 
-/// Shows the first value. Returns the bytes after it; none if it is cut off, or there is enough text.
+/// Formats the first value. Returns the bytes after it; None if it is truncated, or the text is
+/// long enough.
 fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a [u8]> {
     let (&marker, after) = bytes.split_first()?;
     let (len, values) = extent(marker, after)?;
@@ -158,7 +165,7 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
     Some(rest)
 }
 
-/// Writes a state of a server type that has this [`VERSION`](crate::GenServer::VERSION).
+/// Serializes a state of an actor type that has this [`VERSION`](crate::GenServer::VERSION).
 pub(crate) fn write_state<T: Serialize>(version: u32, state: &T) -> Result<Blob, String> {
     collect(|to| {
         begin_state(version, to);
@@ -182,7 +189,7 @@ fn begin_state(version: u32, to: &mut Vec<u8>) {
     }
 }
 
-/// The version of a written state, and its MessagePack.
+/// Splits a serialized state into its schema version and its MessagePack.
 pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
     match bytes.split_first() {
         Some((&VERSIONED, rest)) => match rest.split_first_chunk() {
@@ -193,7 +200,7 @@ pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
     }
 }
 
-/// Reads a state, unless it has a later version than the server type here.
+/// Deserializes a state, unless its schema version is later than that of the actor type here.
 pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<T, String> {
     let (of_state, bytes) = split_state(bytes)?;
     if of_state > version {
@@ -204,8 +211,9 @@ pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Res
     read(bytes)
 }
 
-/// Checks that a written state can be read back, and is then the same value. Some values are not: MessagePack writes
-/// `Some(None)` and `None` alike. `discard` gets the value that was read, since its destructor is user code.
+/// Checks that a serialized state deserializes to the same value. Some values do not: MessagePack
+/// serializes `Some(None)` and `None` alike. `discard` gets the deserialized value, since its
+/// destructor is user code.
 pub(crate) fn check_state<T: Serialize + DeserializeOwned>(
     version: u32,
     state: &T,
@@ -225,8 +233,8 @@ pub(crate) fn check_state<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-/// How often each byte occurs in a value in postcard, or in its text for debugging: postcard cannot write all types. The order does
-/// not count, since a `HashMap` has its entries in any order.
+/// How often each byte occurs in a value's postcard encoding, or in its debug text if postcard
+/// cannot serialize the type. Order is ignored, since a `HashMap` has its entries in any order.
 #[derive(PartialEq)]
 struct Histogram([u32; 256]);
 
@@ -261,15 +269,15 @@ impl postcard::ser_flavors::Flavor for Histogram {
     }
 }
 
-/// Whether these bytes are one whole value that is not nested too deeply. rmp-serde does not check this: it ignores bytes that
-/// are left over, and nested enums overflow its stack.
+/// Whether these bytes are exactly one value that is not nested too deeply. rmp-serde does not
+/// check this: it ignores trailing bytes, and nested enums overflow its stack.
 fn is_sound(bytes: &[u8]) -> bool {
     after_value(bytes).is_some_and(<[u8]>::is_empty)
 }
 
-/// The bytes after the first value. None if the value is cut off or nested too deeply.
+/// The bytes after the first value. None if the value is truncated or nested too deeply.
 fn after_value(mut rest: &[u8]) -> Option<&[u8]> {
-    // How many values are missing in the innermost array or map, and in those around it.
+    // How many values remain in the innermost array or map, and in the enclosing ones.
     let (mut missing, mut around) = (1, SmallVec::<[u64; 8]>::new());
     loop {
         while missing == 0 {
@@ -292,7 +300,8 @@ fn after_value(mut rest: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// What follows the marker of a MessagePack value: how many bytes of its own, and then how many values inside.
+/// What follows the marker of a MessagePack value: the number of its own bytes, and then the number
+/// of nested values.
 fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
     let number = |bytes: usize| {
         let bytes = after.get(..bytes)?.iter();
@@ -334,7 +343,7 @@ mod tests {
         collect(|to| append(value, to))
     }
 
-    /// As one release has it, and as the next one does.
+    /// A state in one release, and (below) in the next.
     #[derive(Serialize, Deserialize, PartialEq, Debug)]
     struct Before {
         title: String,
@@ -424,14 +433,14 @@ mod tests {
             check_wide(value, &write(value).expect("it is written"))
         }
         let is_written = |value: &Loose| check(value).is_ok();
-        // Its bytes are those of a text.
+        // Its bytes are also valid text.
         assert!(!is_written(&Loose::Wide(5)) && !is_written(&Loose::Wide(u128::MAX)));
         assert!(is_written(&Loose::Text("five".to_owned())));
         assert!(check(&Tagged::Wide { number: -5 }).is_err());
         assert_eq!(check(&(u128::MAX, i128::MIN)), Ok(()));
     }
 
-    /// A state that keeps what later releases add.
+    /// A state that preserves fields added by later releases.
     #[derive(Serialize, Deserialize)]
     struct Flat {
         odd: Option<Option<u8>>,

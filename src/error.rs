@@ -1,4 +1,4 @@
-//! The errors, one enum for each operation. Every text says what to do next.
+//! The public errors, one enum for each operation. Every message includes what to do next.
 
 use std::fmt;
 use std::io;
@@ -56,7 +56,7 @@ pub enum StartError {
         "at least {0} bytes must be able to wait; give more (Config::waiting_bytes_max, --waiting-bytes)"
     )]
     Waiting(usize),
-    /// Two server types have the same name, or names with the same hash.
+    /// Two actor types have the same name, or names with the same hash.
     #[error("server type {0} is registered twice, or its name collides with another's; rename it")]
     Registered(&'static str),
     /// Another cause, for example a data directory that is not usable.
@@ -64,19 +64,22 @@ pub enum StartError {
     Other(String),
 }
 
-/// Why a node has stopped. Nothing of it runs any more, and its process can start another one.
+/// Why a node has stopped. None of its tasks runs any more, and the process can start another node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stopped {
-    /// It left: somebody called [`Node::leave`](crate::Node::leave), whose result this is, or dropped its last handle.
+    /// The node left, because [`Node::leave`](crate::Node::leave) was called or its last handle was
+    /// dropped. This is the result of the leave.
     #[error("this node has left")]
     Left(Result<(), Failure>),
-    /// An internal actor or the network failed, by a defect of this crate, or was killed. The node did not go on without it. A cold start
-    /// also fails if the records on the disk do not fit into the [memory](crate::guide::memory).
+    /// An internal ractor actor or the network failed because of a bug in this crate, or was
+    /// killed, and the node stopped as a result. A cold start also fails if the records on disk do
+    /// not fit into [memory](crate::guide::memory).
     #[error("{}", failed_text(.0))]
     Failed(String),
 }
 
-/// How the reason of a cold start begins that lacks memory. Programs match [`Stopped`] exhaustively, so it cannot get a variant for this.
+/// The prefix of the reason when a cold start lacks memory. Applications match [`Stopped`]
+/// exhaustively, so it cannot get a variant for this.
 pub(crate) const TOO_LITTLE_MEMORY: &str = "too little memory for a cold start";
 
 fn failed_text(reason: &str) -> String {
@@ -88,7 +91,7 @@ fn failed_text(reason: &str) -> String {
     }
 }
 
-/// Why a node could not be connected. Both sides go on as before.
+/// Why a node could not be connected. Both sides continue as before.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// Not a node name, or no node of that name is known on this machine.
@@ -97,7 +100,7 @@ pub enum ConnectError {
     /// The node itself.
     #[error("this is {0} itself; name another node")]
     Myself(NodeName),
-    /// Nobody answers at the address, or the program that answers is not a node.
+    /// Nothing answers at the address, or the process that answers is not a node.
     #[error("cannot reach {peer}: {reason}")]
     Unreachable {
         /// The node, as the caller named it.
@@ -124,7 +127,7 @@ pub enum ConnectError {
 
 impl std::error::Error for Failure {}
 
-/// If the command waits for nodes, the text tells why they are not linked at this moment.
+/// If the command waits for nodes, the message explains why they are not linked at this moment.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
@@ -158,19 +161,19 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Says for whom a node waits, why, and what to do about it.
+/// Describes whom a node waits for, why, and what to do about it.
 pub(crate) fn waits_for(names: &[NodeName]) -> String {
     unlinked::waits_for(names.iter().map(NodeName::as_str))
 }
 
-/// Why the disks of a cluster are not as they should be.
+/// Why an operation that needs the disks of the cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiskError {
     /// These members have no [disk](crate::NodeBuilder::disk). Nothing was done.
     #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the program, without --no-disk, or --cluster with --keep)", names(.0))]
     NoDisk(Vec<NodeName>),
-    /// The disks of these members take nothing. Nothing was done.
+    /// The disks of these members accept no writes. Nothing was done.
     #[error("the disk takes nothing on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the servers", names(.0))]
     GivenUp(Vec<NodeName>),
     /// The nodes have stopped, and this one could not write its last changes.
@@ -178,12 +181,12 @@ pub enum DiskError {
         "this node has stopped, and its disk lacks the last changes; the other disks have them, unless their logs say the same"
     )]
     NotWritten,
-    /// No node should be stopped yet. The text says why, and what to do.
+    /// No node should be stopped yet. The message explains why, and what to do.
     #[error("not safe yet: {0}")]
     NotSafe(String),
 }
 
-/// Why a shell cannot attach to a running node, or has no answer.
+/// Why a shell cannot attach to a running node, or got no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
     /// No node of that name runs on this machine, as this user.
@@ -194,7 +197,7 @@ pub enum AttachError {
         /// The nodes that run.
         running: Vec<NodeName>,
     },
-    /// Several nodes of that short name run here, on hosts of other names.
+    /// Several nodes with that short name run here, under different host names.
     #[error(
         "several nodes are called {name}; type the whole name: {}",
         names(running)
@@ -205,13 +208,14 @@ pub enum AttachError {
         /// The nodes with that name.
         running: Vec<NodeName>,
     },
-    /// The node does not run any more. The question was not carried out.
+    /// The node is no longer running. The command was not carried out.
     #[error("{0} does not run any more")]
     Gone(NodeName),
-    /// The node runs, but does not react. The question was not carried out.
+    /// The node is running, but does not respond. The command was not carried out.
     #[error("{0} does not answer: its process is stopped, or hangs; nothing was carried out")]
     Silent(NodeName),
-    /// The node ended, or closed the connection, before it answered. The question may have been carried out, or not.
+    /// The node ended, or closed the connection, before it answered. The command may or may not
+    /// have been carried out.
     #[error("no answer from {name}, the outcome is unknown: {reason}")]
     Broken {
         /// The node.
@@ -219,7 +223,8 @@ pub enum AttachError {
         /// What happened.
         reason: String,
     },
-    /// There is no list of the running nodes, or none of them has a link to the wanted one. The text says why.
+    /// There is no list of the running nodes, or none of them has a link to the requested one. The
+    /// message explains why.
     #[error("{0}")]
     Registry(String),
 }
@@ -231,42 +236,46 @@ fn others(running: &[NodeName]) -> String {
     }
 }
 
-/// Why a call has no answer. [`outcome`](Self::outcome) says whether it was carried out.
+/// Why a call has no answer. [`outcome`](Self::outcome) reports whether it was carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// This node is in no cluster, so that nothing could be backed up. Not carried out.
+    /// This node is in no cluster, so nothing could be replicated. Not carried out.
     #[error(
         "this node is alone: start another one, or 'connect' it to one, since a backup needs two"
     )]
     Alone,
-    /// Too few members answer. Not carried out.
+    /// Too few members answer for a quorum. Not carried out.
     #[error("suspended: {}", waits_for(.0))]
     Suspended(Vec<NodeName>),
-    /// This node waits for others that run, but have another cookie. Not carried out.
+    /// This node waits for others that are running, but have a different cookie. Not carried out.
     #[error("suspended: another cookie is in use on {}; start all nodes with the same cookie file", names(.0))]
     OtherCookie(Vec<NodeName>),
-    /// More nodes vanished at once than the backups survive, and no operator has accepted the loss yet. Not carried out. With
-    /// disks, only the calls and lists fail that need the [missing nodes](crate::ViewInfo::missing_nodes), and only until these are back.
+    /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
+    /// yet. Not carried out. With disks, only the calls and lists that need the [missing
+    /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back.
     #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", with(.0))]
     PossibleLoss(Vec<NodeName>),
-    /// This node leaves or has left. Not carried out; ask another node.
+    /// This node is leaving or has left. Not carried out; call another node.
     #[error("this node is leaving; ask another node")]
     Leaving,
-    /// The server crashed while it handled the call. It goes on with its state from before the call. No copy of the call is
-    /// carried out later: a retry with the same request id gets the same report.
+    /// The actor crashed while it handled the call. It restarts with its state from before the
+    /// call. No duplicate of the call is carried out later: a retry with the same request id gets
+    /// the same report.
     #[error("{0}")]
     Crashed(Crash),
-    /// The handler returned this error. The state is as before, and no copy of the call is carried out later.
+    /// The handler returned this error. The state is unchanged, and no duplicate of the call is
+    /// carried out later.
     #[error("the call failed: {0}")]
     Failed(String),
-    /// A handler called a server that waits for this handler's answer, perhaps through others. Not carried out. If the servers
-    /// called each other in the same moment, only one of the calls fails, and a retry succeeds.
+    /// Deadlock: a handler called an actor that waits for this handler's answer, perhaps through
+    /// others. Not carried out. If the actors called each other at the same moment, only one of the
+    /// calls fails, and a retry succeeds.
     #[error(
         "the call would come back to a server that waits for it; try again if they called each other by chance, otherwise use 'cast', or answer first"
     )]
     Loop,
-    /// No answer came in time. The call may have been carried out, or not: a retry with the same id is safe (see
-    /// [`Server::with_id`](crate::Server::with_id)).
+    /// The call timed out. It may or may not have been carried out: a retry with the same id is
+    /// safe (see [`Server::with_id`](crate::Server::with_id)).
     #[error(
         "no answer within {timeout_ms} ms: the outcome is unknown; ask again, with the same request id to be safe"
     )]
@@ -274,17 +283,18 @@ pub enum CallError {
         /// How long the client waited.
         timeout_ms: u64,
     },
-    /// The node that had the call went away, or forgot the call, before it answered. The call may have been carried out, or
-    /// not.
+    /// The node that held the call went away, or dropped the call, before it answered. The call may
+    /// or may not have been carried out.
     #[error(
         "the answer got lost: the outcome is unknown; ask again, with the same request id to be safe"
     )]
     Lost,
-    /// Too many requests wait already. Not carried out.
+    /// Too many requests are already waiting (backpressure). Not carried out.
     #[error("overloaded, try again: too many requests wait on this node")]
     Overloaded,
-    /// The call would create an actor or grow a state, and there is no room: a node is out of [memory](crate::guide::memory), or has as
-    /// many actors as it may have. Reads, deletes and writes that do not grow go on. Not carried out.
+    /// The call would create an actor or grow a state, and there is no room: a node is out of
+    /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and
+    /// writes that do not grow a state still work. Not carried out.
     #[error(
         "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, or raise the limit on all"
     )]
@@ -292,14 +302,15 @@ pub enum CallError {
     /// The key is empty, longer than 255 bytes, or has control characters. Not carried out.
     #[error("bad name: {0}")]
     Key(&'static str),
-    /// No member of the cluster hosts the server type. Not carried out.
+    /// No member of the cluster hosts the actor type. Not carried out.
     #[error("no node of the cluster hosts this type of server; start one that registers it")]
     NotHosted,
-    /// The call or the state cannot be written or read, or is larger than [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX). The state did
-    /// not change.
+    /// The call or the state cannot be serialized or deserialized, or is larger than
+    /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX). The state did not change.
     #[error("not carried out: {0}")]
     Codec(String),
-    /// The call was carried out, and its answer cannot be read, or is forgotten: see [`Server::with_id`](crate::Server::with_id).
+    /// The call was carried out, but its answer cannot be deserialized, or has been evicted from
+    /// the dedup window: see [`Server::with_id`](crate::Server::with_id).
     #[error("carried out, but the answer is lost: {0}")]
     Answer(String),
 }
@@ -307,7 +318,7 @@ pub enum CallError {
 /// What became of a call that has no answer: see [`CallError::outcome`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Outcome {
-    /// The call has not changed its server, and never will.
+    /// The call has not changed its actor, and never will.
     NotDone,
     /// The call may have been carried out, or may still be. A retry is safe only [with the same id](crate::Server::with_id).
     Unknown,
@@ -316,7 +327,8 @@ pub enum Outcome {
 }
 
 impl CallError {
-    /// Whether the call was carried out. This speaks of the server that was called: what its handler did elsewhere stays done.
+    /// Whether the call was carried out. This refers only to the actor that was called: side
+    /// effects of its handler elsewhere are not undone.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Unknown { .. } | Self::Lost => Outcome::Unknown,
@@ -359,16 +371,17 @@ impl CallError {
         }
     }
 
-    /// The status with which a web server passes this error on.
+    /// The HTTP status that a web server should return for this error.
     ///
-    /// | status | when | the client or the balancer |
+    /// | status | when | the client or the load balancer |
     /// | --- | --- | --- |
-    /// | 400 | the key is no name | changes the request |
-    /// | 500 | the handler failed or crashed, or a value cannot be read | does not retry |
+    /// | 400 | the key is invalid | changes the request |
+    /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
     /// | 503 | not done, and [temporary](Self::is_temporary) | retries, on any node |
     /// | 504 | the outcome is unknown | retries with the same id |
     ///
-    /// A handler that finds fault with the client [refuses](crate::ReplyTo::refuse), and your own type decides the status.
+    /// To report a client error, a handler [refuses](crate::ReplyTo::refuse) the call, and your own
+    /// error type decides the status.
     pub fn http_status(&self) -> u16 {
         match self {
             Self::Key(_) => 400,
@@ -379,7 +392,7 @@ impl CallError {
     }
 }
 
-/// Names the nodes with which something may be lost. Empty if only other nodes know them.
+/// Names the nodes whose data may be lost. Empty if only other nodes know them.
 fn with(nodes: &[NodeName]) -> String {
     match nodes {
         [] => String::new(),
@@ -387,7 +400,7 @@ fn with(nodes: &[NodeName]) -> String {
     }
 }
 
-/// The whole names, since nodes on different hosts often share a short one.
+/// The full names, since nodes on different hosts often share a short one.
 fn names(nodes: &[NodeName]) -> String {
     let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     names.join(", ")
@@ -397,13 +410,14 @@ fn names(nodes: &[NodeName]) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 #[error("{kind} '{key}' on {node} crashed: {reason}")]
 pub struct Crash {
-    /// The server type.
+    /// The actor type.
     pub kind: String,
-    /// The server's key.
+    /// The actor's key.
     pub key: String,
-    /// The node on which it ran; or the names of both nodes, if their processes ended with the call.
+    /// The node on which the actor ran; or the names of both nodes, if the call crashed their
+    /// processes.
     pub node: String,
-    /// The panic's message, and where in the source it came from; or that the processes ended.
+    /// The panic message and its source location; or a statement that the processes ended.
     pub reason: String,
 }
 

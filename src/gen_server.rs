@@ -1,5 +1,5 @@
-//! What users write: a [`GenServer`] is a server in the sense of Erlang's `gen_server`, whose state
-//! survives its node. `handle.rs` has how they call it.
+//! The trait that users implement: a [`GenServer`] is an actor in the style of Erlang's
+//! `gen_server`, whose state survives the loss of its node. `handle.rs` has the API for calling it.
 
 mod follow;
 pub(crate) mod handle;
@@ -28,10 +28,10 @@ use crate::sync::lock;
 
 pub use reply::{Answer, BoxError, ReplyTo};
 
-/// A kind of server. Each key names one server of that kind in the whole cluster.
+/// An actor type. Each key names one actor of that type in the whole cluster.
 ///
-/// Calls of one server are handled one after the other. The state that [`handle_call`](Self::handle_call) leaves behind is
-/// backed up on other nodes before the caller gets the answer.
+/// An actor handles one call at a time. The state that [`handle_call`](Self::handle_call) leaves
+/// behind is replicated to other nodes before the caller gets the answer.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -54,7 +54,12 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///         Ok(0)
 ///     }
 ///
-///     async fn handle_call(&self, _: &Context<Self>, call: Call, points: &mut i64) -> Result<Answer, BoxError> {
+///     async fn handle_call(
+///         &self,
+///         _: &Context<Self>,
+///         call: Call,
+///         points: &mut i64,
+///     ) -> Result<Answer, BoxError> {
 ///         match call {
 ///             Call::Reward(more, to) => {
 ///                 *points += more;
@@ -68,60 +73,71 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///
 /// # Errors and panics
 ///
-/// A handler that says no to its caller [refuses](ReplyTo::refuse) with a type of its own.
+/// To reject a call, a handler [refuses](ReplyTo::refuse) it with an error type of its own.
 ///
-/// After an error, the caller gets [`CallError::Failed`], and the state is as before. If the error is that of a call to another server,
-/// and a retry may succeed, the caller gets that error. A panic ends the server as well: its caller
-/// gets [`CallError::Crashed`], and the supervisor starts the server again at once, with the state of its last backup.
+/// If the handler returns an error, the caller gets [`CallError::Failed`], and the state is rolled
+/// back. If the error comes from a call to another actor, and a retry may succeed, the caller gets
+/// that error instead. A panic also ends the actor: the caller gets [`CallError::Crashed`], and the
+/// supervisor restarts the actor at once from its last backup.
 ///
-/// The first call installs a panic hook, so that the report of a panic has its place in the source. This hook passes all panics
-/// outside of handlers to the hook before it. If the application sets another hook later, that hook gets the panics of handlers,
-/// too, and their reports have only the message.
+/// The first call installs a panic hook, so that a crash report includes the source location. This
+/// hook passes all panics outside of handlers to the previous hook. If the application sets another
+/// hook later, that hook also gets the panics of handlers, and crash reports have only the message.
 ///
-/// States and calls are written with the names of their fields, so that nodes of two releases of a program can work in one cluster:
-/// see [upgrades](crate::guide::upgrades).
+/// States and calls are serialized with their field names, so that nodes with two releases of an
+/// application can work in one cluster: see [upgrades](crate::guide::upgrades).
 pub trait GenServer: Sized + Send + Sync + 'static {
-    /// Names the kind on the wire. It must be the same on every node, and unique among the registered kinds.
+    /// The name of the actor type on the wire. It must be the same on every node, and unique among
+    /// the registered types.
     const NAME: &'static str;
 
-    /// The version of the state. A node does not touch a state that has a later version than its own: calls fail there, and
-    /// succeed after the upgrade of that node. So after a release with a raised version there is no way back.
+    /// The schema version of the state. A node does not touch a state with a later version than its
+    /// own: calls fail there until that node is upgraded. So a release that raises the version
+    /// cannot be rolled back.
     const VERSION: u32 = 0;
 
-    /// Whether nodes with a [disk](crate::NodeBuilder::disk) write the servers of this type there. Say no if [`init`](Self::init) reads
-    /// a database: after a power cut, the disk may have an older state than the database, and would bring that back.
+    /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
+    /// it to false if [`init`](Self::init) reads a database: after a power loss, the disk may have
+    /// an older state than the database, and would restore that.
     const ON_DISK: bool = true;
 
-    /// Whether each answer waits until it is on the disks of the owner and the keepers, as with [`Server::sure`](crate::Server::sure).
+    /// Whether every call is durable: its answer waits until it is on the disks of the owner and
+    /// the keepers, as with [`Server::sure`](crate::Server::sure).
     const SURE: bool = false;
 
-    /// The state of a server, which is backed up. Written, it has at most [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
+    /// The replicated state of an actor. Serialized, it may have at most
+    /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
-    /// All attributes of serde work. A few values cannot be told apart when they are written, as `Some(None)` and `None`. Such a
-    /// state is refused, and the call fails: always in debug builds, otherwise for the 1st, 2nd, 4th, 8th … state of the kind.
+    /// All serde attributes work. A few values are indistinguishable once serialized, such as
+    /// `Some(None)` and `None`. Such a state is refused, and the call fails. Debug builds always
+    /// check this; release builds check the 1st, 2nd, 4th, 8th … state of the type.
     ///
-    /// When a server has ended, a thread that does nothing else drops its state; the server may live again by then.
+    /// When an actor has ended, a dedicated thread drops its state. The actor may be active again
+    /// by then.
     type State: Serialize + DeserializeOwned + Send + 'static;
 
-    /// What a server can be asked. A variant that is answered has a [`ReplyTo`] with the type of its answer.
+    /// The calls that an actor accepts. A variant that is answered has a [`ReplyTo`] with the type
+    /// of its answer.
     type Call: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The state of a server that was never called before, or was deleted. After an error there is no such server, and the next
-    /// call tries again.
+    /// Creates the state of an actor that was never called before, or was deleted. After an error
+    /// the actor does not exist, and the next call tries again.
     fn init(
         &self,
         cx: &Context<Self>,
     ) -> impl Future<Output = Result<Self::State, BoxError>> + Send;
 
-    /// Handles one call. If the state is the same as before, byte for byte, nothing is written.
+    /// Handles one call. If the serialized state is unchanged, byte for byte, nothing is written.
     ///
-    /// The handler may run in the caller's task. It should neither compute long nor block its thread (see
-    /// [`NodeBuilder::register`](crate::NodeBuilder::register)).
+    /// The handler may run in the caller's task. It should neither compute for long nor block its
+    /// thread (see [`NodeBuilder::register`](crate::NodeBuilder::register)).
     ///
-    /// A handler has no time limit, and the server's other calls wait for it. So limit what it waits for.
+    /// A handler has no timeout, and the actor's other calls wait for it. So put a timeout on
+    /// whatever it awaits.
     ///
-    /// What it does elsewhere, in a database for example, may happen more than once: if the server crashes, or its node is lost,
-    /// before the backup, the call or its retry starts over from the last backup.
+    /// External side effects, in a database for example, may happen more than once. If the actor
+    /// crashes or its node is lost before the state is replicated, the call or its retry starts
+    /// over from the last backup.
     fn handle_call(
         &self,
         cx: &Context<Self>,
@@ -129,11 +145,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
         state: &mut Self::State,
     ) -> impl Future<Output = Result<Answer, BoxError>> + Send;
 
-    /// Removes secrets from the state and the call before they are written to the file of a crash: see
-    /// [`testing::replay`](crate::testing::replay). The state is None if the server was new.
+    /// Removes secrets from the state and the call before they are written to a crash file: see
+    /// [`testing::replay`](crate::testing::replay). The state is None if the actor was new.
     fn redact(&self, _state: Option<&mut Self::State>, _call: &mut Self::Call) {}
 
-    /// When a server of this kind that has ended is started again.
+    /// The restart policy for actors of this type.
     fn restart(&self) -> Restart {
         Restart::default()
     }
@@ -141,9 +157,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 
 /// The time, as one handler sees it.
 pub(crate) struct Moment {
-    /// Since 1970.
+    /// The Unix time.
     pub(crate) now_ms: u64,
-    /// The names of the timers whose time has come, and whose calls the server has not got yet.
+    /// The names of the timers that are due but have not fired yet.
     pub(crate) due: Vec<SmolStr>,
 }
 
@@ -154,9 +170,9 @@ pub struct Context<G> {
     moment: Moment,
     /// None once the handler has ended.
     calls: Option<Arc<dyn Calls>>,
-    /// The servers that wait for this handler.
+    /// The chain of actors that wait for this handler.
     waiting: Waiting,
-    /// Made when the handler asks for the first other server.
+    /// Created when the handler first requests a handle to another actor.
     handler: OnceLock<Arc<Handler>>,
     deletes: AtomicBool,
     timers: Mutex<Vec<TimerChange>>,
@@ -184,30 +200,33 @@ impl<G: GenServer> Context<G> {
         }
     }
 
-    /// The name of this server among those of its kind.
+    /// The key of this actor, unique within its type.
     pub fn key(&self) -> &str {
         self.key.name()
     }
 
-    /// The version that the state has after this call, if the call changes it. A database that takes only greater versions than
-    /// the one that it has is safe from an owner that was replaced and does not know it yet.
+    /// The version that the state will have after this call, if the call changes it. Use it as a
+    /// fencing token: a database that accepts only increasing versions is safe from an owner that
+    /// was replaced and does not know it yet.
     pub fn version(&self) -> Version {
         self.version
     }
 
     /// When the call was made, to the millisecond. A handler that takes its time from here can be [simulated](crate::guide::testing).
     ///
-    /// The time travels with the call. So a handler that runs again sees the same one: after a crash or the loss of its node, and in
-    /// retries through one [handle](crate::Server::with_id). The call of a timer has the time at which the timer was due.
+    /// The time is sent with the call. So a handler that runs again sees the same time: after a
+    /// crash or the loss of its node, and in retries through one [handle](crate::Server::with_id).
+    /// A timer's call has the time at which the timer was due.
     ///
-    /// The wall clock of the caller's node gives the time, and calls overtake each other. So it can be earlier than in the call before:
-    /// take differences with `duration_since(..).unwrap_or_default()`.
+    /// The time comes from the wall clock of the caller's node, and calls can be reordered. So it
+    /// can be earlier than in the previous call: compute differences with
+    /// `duration_since(..).unwrap_or_default()`.
     pub fn now(&self) -> SystemTime {
         clock::from_ms(self.moment.now_ms)
     }
 
-    /// Deletes this server with its state and all backups, if the handler succeeds. The next call begins with
-    /// [`init`](GenServer::init).
+    /// Deletes this actor with its state and all backups, if the handler succeeds. The next call
+    /// begins with [`init`](GenServer::init).
     pub fn delete(&self) {
         self.deletes.store(true, Relaxed);
     }
@@ -225,13 +244,13 @@ impl<G: GenServer> Context<G> {
         self.deletes.load(Relaxed)
     }
 
-    /// How the last call of the handler that failed ended.
+    /// The error of the handler's last failed call.
     pub(crate) fn last_failure(&self) -> Option<CallError> {
         self.handler.get()?.last_failure()
     }
 
-    /// Returns the way to other servers, once the handler has ended. The next handler gets it: all threads would write to one count if
-    /// each call cloned the `Arc`.
+    /// Gives the transport back once the handler has ended, for the next handler to reuse. If each
+    /// call cloned the `Arc`, all threads would contend for one reference count.
     pub(crate) fn take_calls(&mut self) -> Option<Arc<dyn Calls>> {
         self.calls.take()
     }
@@ -246,7 +265,8 @@ impl<G: GenServer> Context<G> {
 
 impl<G> Drop for Context<G> {
     fn drop(&mut self) {
-        // The handler may have failed. From now on, the servers that the application keeps send their casts at once.
+        // The handler may have failed. From now on, handles that the application keeps send their
+        // casts at once.
         if let Some(handler) = self.handler.get() {
             handler.end();
         }

@@ -1,37 +1,39 @@
-//! How to build on this crate, from the first server to operation. Each page is short, and its example runs.
+//! How to build on this crate, from the first actor to operations. Each page is short, and its
+//! example runs.
 //!
-//! 1. [Servers](servers): the first one, its state and its calls
+//! 1. [Actors](servers): the first one, its state and its calls
 //! 2. [Errors](errors): refusals of your own type, and what each error means for the state
-//! 3. [Retries](retries): calls that are carried out once
-//! 4. [Other servers](other_servers): calls and casts from a handler
-//! 5. [Timers](timers): calls later, and the time
-//! 6. [Changes](changes): a new answer after each change
-//! 7. [Places](places): frontends and backends, and who is where
+//! 3. [Retries](retries): idempotent calls
+//! 4. [Other actors](other_servers): calls and casts from a handler
+//! 5. [Timers](timers): delayed calls, and the clock
+//! 6. [Changes](changes): subscriptions, with a new answer after each change
+//! 7. [Places](places): frontends and backends, and where each actor is
 //! 8. [Placement](placement): how actors follow their callers, and spread over the nodes
 //! 9. [Large states](large_states)
 //! 10. [Memory](memory): the budget, a full cluster, and sizing
-//! 11. [Disks](disks): what survives a stop of all nodes
-//! 12. [Databases](databases): state that other programs need, too
-//! 13. [Export and import](export): all servers as lines of JSON
-//! 14. [Upgrades](upgrades): the next release, node by node
-//! 15. [Testing](testing): without a cluster, and with losses, splits and retries
-//! 16. [Web servers](web): health, status codes, live lists, a stop in time
-//! 17. [HTTP](http): servers as JSON, for programs in other languages
+//! 11. [Disks](disks): what survives a full shutdown
+//! 12. [Databases](databases): state that other applications need, too
+//! 13. [Export and import](export): all actors as lines of JSON
+//! 14. [Upgrades](upgrades): rolling upgrades, node by node
+//! 15. [Testing](testing): without a cluster, and with lost nodes, partitions and retries
+//! 16. [Web servers](web): health checks, status codes, live lists, graceful shutdown
+//! 17. [HTTP](http): actors as a JSON API, for applications in other languages
 //! 18. [Erlang](erlang): the node as an Erlang node, for `erl` and `iex`
-//! 19. [Monitoring](monitoring): health, metrics, alarms, the page, and a drill
+//! 19. [Monitoring](monitoring): health, metrics, alarms, the dashboard, and a drill
 //! 20. [Tracing](self::tracing): follow one request across the nodes
 //! 21. [Running](running): several machines
 //! 22. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 23. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the same terms here
+//! 23. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the equivalent concepts here
 //! 24. [Design](design): a system in nine steps
-//! 25. [Programs](programs): a to-do server, a shop, a chat, a store of sessions
-//! 26. [Actors of ractor](ractor) beside the servers, across the nodes
+//! 25. [Programs](programs): a to-do service, a shop, a chat, a session store
+//! 26. [ractor actors](ractor) beside this crate's actors, across the nodes
 //!
-//! About the node program, and what is behind it: [a tour](tour), [operation], [guarantees], [how it works](how_it_works),
-//! [speed], [how it is checked](checks), [the source](source).
+//! About the binary and the internals: [a tour](tour), [operation], [guarantees], [how it
+//! works](how_it_works), [speed], [how it is checked](checks), [the source](source).
 
-/// Makes a module of each page. The links of a page name files at its end, for readers on a code host. Here the definitions before the
-/// page lead to the modules: of two definitions the first one counts.
+/// Makes a module of each page. A page defines its links at its end as file names, for readers on a
+/// code host. Here, definitions placed before the page point to the modules instead: the first of
+/// two definitions wins.
 macro_rules! pages {
     ($($page:ident,)*) => {
         pages! {
@@ -89,7 +91,7 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    /// Where the links of a text lead: those in it, and those that are defined on lines of their own.
+    /// The link targets of a text, both inline and in reference definitions.
     fn links(text: &str) -> Vec<&str> {
         let inline = text.split("](").skip(1);
         let inline = inline.filter_map(|rest| Some(rest.split_once(')')?.0));
@@ -115,7 +117,7 @@ mod tests {
                     page.display()
                 );
                 let path = link.split('#').next().unwrap_or_default();
-                // What the documentation alone has is plain text elsewhere.
+                // Links that exist only in rustdoc are plain text elsewhere.
                 if path.is_empty() || path.contains(':') {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! The information that a node gives about its cluster and its servers.
+//! The information that a node reports about its cluster and its actors.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,8 @@ use crate::protocol::members::Status;
 use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The cluster as one node sees it. Its text also tells why this node has no link to others, as it is when the text is made.
+/// The cluster as one node sees it. Its `Display` output also explains why this node has no link to
+/// others, as of the moment of formatting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ViewInfo {
     /// The cluster's id, which all its views share.
@@ -21,13 +22,14 @@ pub struct ViewInfo {
     pub members: Vec<NodeName>,
     /// The members that are leaving.
     pub leaving: Vec<NodeName>,
-    /// The server types that are hosted, each with the members that host it.
+    /// The hosted actor types, each with the members that host it.
     pub hosts: BTreeMap<String, Vec<NodeName>>,
     /// What this node is doing.
     pub status: Status,
-    /// The nodes that this node waits for while it answers nobody, and the [missing nodes](Self::missing_nodes).
+    /// The nodes that this node waits for while it is not serving, and the [missing
+    /// nodes](Self::missing_nodes).
     pub waiting_for: Vec<NodeName>,
-    /// Nodes in `waiting_for` that run, but with another cookie than this node.
+    /// Nodes in `waiting_for` that are running, but with a different cookie than this node.
     pub other_cookie: Vec<NodeName>,
     /// Possible losses: the epoch, and the nodes that vanished at once. The data that only these nodes had is lost, unless they are
     /// [missing nodes](Self::missing_nodes), whose disks are waited for.
@@ -44,7 +46,7 @@ impl ViewInfo {
         awaited.filter(is_lost).cloned().collect()
     }
 
-    /// What that view tells, for a node that does nothing yet.
+    /// The information in that view, for a node that is not serving yet.
     pub(crate) fn of(view: &View) -> Self {
         let name = |id: &NodeId| id.name.clone();
         let mut hosts = BTreeMap::<String, Vec<NodeName>>::new();
@@ -68,21 +70,22 @@ impl ViewInfo {
     }
 }
 
-/// How far the disk of one member is: see [`Node::disks`](crate::Node::disks).
+/// The progress of one member's disk: see [`Node::disks`](crate::Node::disks).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiskInfo {
     /// The member.
     pub node: NodeName,
-    /// The disk has all changes that are older than this. None if the member has no disk.
+    /// The disk's lag: it has all changes that are older than this. None if the member has no disk.
     pub behind: Option<Duration>,
-    /// Whether the disk has all copies that the last change of the view has brought to its node.
+    /// Whether the disk has all copies that the last view change brought to its node.
     pub has_all_copies: bool,
-    /// Whether the disk has taken nothing for ten seconds. Nobody waits for it until it has caught up.
+    /// Whether the disk has accepted no writes for ten seconds. Nothing waits for it until it has
+    /// caught up.
     pub is_given_up: bool,
-    /// How many bytes the records take. A node knows this of its own disk only.
+    /// How many bytes the records take. A node knows this only for its own disk.
     pub bytes: Option<u64>,
-    /// Why the disk takes nothing. A node knows this of its own disk only.
+    /// Why the disk accepts no writes. A node knows this only for its own disk.
     pub trouble: Option<String>,
 }
 
@@ -105,10 +108,10 @@ impl fmt::Display for DiskInfo {
     }
 }
 
-/// Where a server and its copies are.
+/// Where an actor and its copies are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whereis {
-    /// The node of the server; none when it is at rest in its keepers.
+    /// The actor's node; none if the actor is passivated, and only its keepers hold it.
     pub node: Option<NodeName>,
     /// The nodes of its keepers.
     pub keepers: Vec<NodeName>,
@@ -116,7 +119,7 @@ pub struct Whereis {
     pub version: u64,
 }
 
-/// A server on this node.
+/// An actor on this node.
 #[derive(Clone, Debug)]
 pub struct LocalServer<S> {
     /// Its key.
@@ -156,7 +159,7 @@ impl fmt::Display for ViewInfo {
         if !self.waiting_for.is_empty() {
             write!(f, "\nwaiting for: {}", list(&self.waiting_for))?;
         }
-        // Another cookie has a line of its own.
+        // A cookie mismatch has a line of its own.
         let others = self.waiting_for.iter();
         let others = others.filter(|name| !self.other_cookie.contains(name));
         for line in unlinked::lines(others.map(NodeName::as_str)) {
@@ -194,15 +197,15 @@ impl fmt::Display for Whereis {
     }
 }
 
-/// A timer of a server: see [`Server::timers`](crate::Server::timers).
+/// A timer of an actor: see [`Server::timers`](crate::Server::timers).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TimerInfo {
-    /// Its name. That of [`send_after`](crate::Context::send_after) is empty.
+    /// Its name. Empty for the timer of [`send_after`](crate::Context::send_after).
     pub name: String,
     /// When it is due next.
     pub due: SystemTime,
-    /// The time from one round to the next. None if it rings once.
+    /// The period of a repeating timer. None if it fires once.
     pub every: Option<Duration>,
 }
 
@@ -223,7 +226,7 @@ impl fmt::Display for TimerInfo {
 /// The advice for a possible loss while the whole cluster waits for disks.
 pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'accept_loss' gives up what only the missing ones have";
 
-/// Says what it means that these nodes are missing, and what to do.
+/// Describes the consequences of these nodes being missing, and what to do.
 pub(crate) fn outage(missing: &[NodeName]) -> String {
     let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
     format!(

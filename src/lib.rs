@@ -1,21 +1,22 @@
-//! Stateful actors whose state survives their node.
+//! Replicated stateful actors whose state survives the loss of their node.
 //!
-//! Each key names one server in the whole cluster, a [`GenServer`] in the sense of Erlang/OTP. The node that is asked first
-//! creates it. Before a server's reply leaves, *keepers* on other nodes hold the state that the reply comes from. A server that
-//! crashes is restarted by its supervisor from the backup. After the loss of a node, the next call brings the server back on the
-//! node that gets the call. A node cut off from the majority does not answer.
+//! Each key names one actor in the whole cluster, a [`GenServer`] in the sense of Erlang/OTP. The
+//! first node that is asked creates it. Before an actor's reply is sent, *keepers* on other nodes
+//! hold the state that the reply is based on. An actor that crashes is restarted by its supervisor
+//! from the backup. After the loss of a node, the next call reactivates the actor on the node that
+//! gets the call. A node that is partitioned from the majority does not answer.
 //!
 //! ```text
 //!   Server::call, on any node
 //!        │
 //!        ▼
-//!   a part of the key space ──(not the owner)── home of the key ──▶ the owner's node
+//!   the key's shard ──(not the owner)── home of the key ──▶ the owner's node
 //!        │ owner
 //!        ▼
-//!   the server: GenServer::handle_call ──▶ new state ──▶ keepers on other nodes
-//!                                                           │ all have it, and the lease holds
-//!                                                           ▼
-//!                                                        the reply
+//!   the actor: GenServer::handle_call ──▶ new state ──▶ keepers on other nodes
+//!                                                          │ all have it, and the lease holds
+//!                                                          ▼
+//!                                                       the reply
 //! ```
 //!
 //! ```no_run
@@ -36,7 +37,12 @@
 //!         Ok(0)
 //!     }
 //!
-//!     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64) -> Result<Answer, BoxError> {
+//!     async fn handle_call(
+//!         &self,
+//!         _: &Context<Self>,
+//!         Add(n, to): Add,
+//!         total: &mut i64,
+//!     ) -> Result<Answer, BoxError> {
 //!         *total += n;
 //!         to.reply(total)
 //!     }
@@ -52,15 +58,18 @@
 //! # }
 //! ```
 //!
-//! The [guide] goes on from here. [`security`] says which attackers a cluster is safe from.
+//! Continue with the [guide]. [`security`] describes the threat model.
 //!
 //! # Reading the source
 //!
-//! Imports point down only. At the bottom is `protocol`, pure and deterministic: the membership (views agreed by Paxos,
-//! leases) and the data (owners, keepers, directory). The same code is model-checked, simulated and run. Above it is the
-//! network, with one encrypted link between two nodes. Then come the ractor actors that drive the protocol, and [`Node`] on top.
+//! Imports point down only. At the bottom is `protocol`, pure and deterministic: the membership
+//! (views agreed by Paxos, leases) and the data (owners, keepers, directory). The same code is
+//! model-checked, simulated and run. Above it is the network, with one encrypted link between each
+//! pair of nodes. Then comes the runtime, whose ractor actors drive the protocol, and [`Node`] on
+//! top.
 
-// The program compiles `http` as a module of its own, so `http` calls this crate `statekeeper`, as any user does.
+// The binary compiles `http` as a module of its own, so `http` refers to this crate as
+// `statekeeper`, as any user does.
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 

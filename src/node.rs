@@ -1,4 +1,5 @@
-//! One node, as a program starts and calls it.
+//! The public API of a node: its builder, its startup, and the handle through which an application
+//! uses it.
 
 mod alarms;
 mod commands;
@@ -69,7 +70,7 @@ use crate::protocol::types::{
 };
 use crate::protocol::view::View;
 
-/// Starts a node: its configuration, and the server types that it can host.
+/// Builds a node from its configuration and the actor types that it hosts.
 pub struct NodeBuilder {
     config: Config,
     platform: Platform,
@@ -78,46 +79,49 @@ pub struct NodeBuilder {
     types: Vec<(Kind, Arc<dyn ServerType>)>,
     commands: Commands,
     planted: Planted,
-    /// Which nodes of a test do not reach each other.
+    /// The simulated network partitions of a test.
     cuts: Option<Arc<Cuts>>,
 }
 
-/// The function that answers the shells that attach to a node.
+/// The function that answers the commands of attached shells.
 type Commands = Arc<dyn Fn(Node, Question) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 impl NodeBuilder {
-    /// Registers a server type, which this node then hosts. Each of its servers gets a ractor actor, supervised by the actor of its
-    /// part of the key space.
+    /// Registers an actor type, which this node then hosts. Each of its actors gets a ractor actor,
+    /// supervised by the ractor actor of its shard.
     ///
-    /// A node passes calls of all other types on to nodes that host them. So a cluster can have frontends that host nothing. They
-    /// keep backups, and vote, like all nodes.
+    /// A node forwards calls for all other types to nodes that host them. So a cluster can have
+    /// frontends that host nothing. Like all nodes, they keep backups and vote.
     ///
-    /// The task that calls an idle server of the same node runs the handler up to its first wait (as a thread pool's *caller
-    /// runs* policy does), so that no other task has to be woken. Up to there the handler sees the caller's task-locals. Tasks
-    /// of the node run all other calls, many in one. A handler that waits goes on in a task of its own. To see the caller's spans in
-    /// each handler, add a [`CallLayer`](crate::CallLayer).
+    /// A task that calls an idle actor on the same node runs the handler inline until it first
+    /// suspends (like a thread pool's *caller runs* policy), so that no other task has to be woken.
+    /// Up to that point the handler sees the caller's task-locals. The node's own tasks run all
+    /// other calls, many per task. A handler that suspends continues in a task of its own. To see
+    /// the caller's spans in each handler, add a [`CallLayer`](crate::CallLayer).
     ///
-    /// So a handler should not compute long or block its thread, as nothing in tokio should: it delays the task that called,
-    /// timeouts included, or calls of other nodes, and tokio may leave the network unread meanwhile. Use
-    /// [`tokio::task::spawn_blocking`] for such work.
+    /// So, like any tokio code, a handler should not compute for long or block its thread. That
+    /// delays the calling task, timeouts included, or calls from other nodes, and tokio may leave
+    /// the network unread meanwhile. Use [`tokio::task::spawn_blocking`] for such work.
     #[must_use]
     pub fn register<G: GenServer>(self, server: G) -> Self {
         self.host(Hosted::new(server, false))
     }
 
-    /// Like [`register`](Self::register), but servers of this type share the ractor actor of their part of the key space. Use
-    /// this for very many servers: each takes a tenth of the memory (see [speed](crate::guide::speed)).
+    /// Like [`register`](Self::register), but actors of this type share the ractor actor of their
+    /// shard. Use this for very many actors: each takes a tenth of the memory (see
+    /// [speed](crate::guide::speed)).
     ///
-    /// The promises are the same, but these servers do not show in ractor. Nodes of one cluster may host the same type in
-    /// different ways.
+    /// The guarantees are the same, but these actors are not visible in ractor. Nodes of one
+    /// cluster may register the same type in different ways.
     #[must_use]
     pub fn register_shared<G: GenServer>(self, server: G) -> Self {
         self.host(Hosted::new(server, true))
     }
 
-    /// Sets the function that answers the shells [attached](crate::door) to the node. It can pass commands that it does not
-    /// know to [`Node::answer`], which knows the commands of every node and is the default. Shells also come through other nodes, so
-    /// whoever has the cookie can run these commands.
+    /// Sets the function that answers the shells [attached](crate::door) to the node's admin
+    /// socket. It can pass unknown commands to [`Node::answer`], which implements the built-in
+    /// commands and is the default. Shells can also connect through other nodes, so whoever has the
+    /// cookie can run these commands.
     #[must_use]
     pub fn commands<F>(
         mut self,
@@ -130,8 +134,9 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the node answer alone and at once: without a network, backups, or shells that attach, and without files unless it has a
-    /// [disk](Self::disk). One process can have any number of such nodes. This is for the first hour, and for tests of your own servers:
+    /// Makes the node standalone, so that it answers at once: without a network, backups or an
+    /// admin socket, and without files unless it has a [disk](Self::disk). One process can have any
+    /// number of such nodes. This is for getting started, and for testing your own actors:
     ///
     /// ```
     /// # use serde::{Deserialize, Serialize};
@@ -144,7 +149,8 @@ impl NodeBuilder {
     /// #     type State = i64;
     /// #     type Call = Add;
     /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-    /// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64) -> Result<Answer, BoxError> {
+    /// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64)
+    /// #         -> Result<Answer, BoxError> {
     /// #         *total += n;
     /// #         to.reply(total)
     /// #     }
@@ -163,40 +169,46 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the node write what it holds into a folder in [`Config::data`], at most a second late. Then the cluster survives a stop of
-    /// all its nodes: see [disks](crate::guide::disks). No answer waits for the disk, unless it is [sure](Server::sure).
+    /// Makes the node persist what it holds to a store in [`Config::data`], with a lag of at most a
+    /// second (write-behind). The cluster then survives a full shutdown: see
+    /// [disks](crate::guide::disks). Only the answer to a durable call ([`Server::sure`]) waits for
+    /// the disk.
     ///
-    /// Give all nodes a disk, also those that host nothing, since they keep backups. A [`solo`](Self::solo) node can have one, too.
-    /// If the `init` of a server type reads a database, keep that type [off the disk](GenServer::ON_DISK).
+    /// Give all nodes a disk, even those that host nothing, since they keep backups. A
+    /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
+    /// database, keep that type [off the disk](GenServer::ON_DISK).
     #[must_use]
     pub fn disk(mut self) -> Self {
         self.platform.disk.is_on = true;
         self
     }
 
-    /// Sets how many bytes the records on the [disk](Self::disk) may take: 32 GiB by default, and at least 1 MiB. Give eight times the
-    /// size of the node's servers and backups. At the limit the node goes on without its disk, and says so.
+    /// Sets how many bytes the records on the [disk](Self::disk) may take: 32 GiB by default, and
+    /// at least 1 MiB. Allow eight times the size of the node's actors and backups. At the limit
+    /// the node continues without its disk, and reports that.
     #[must_use]
     pub fn disk_max(mut self, bytes: u64) -> Self {
         self.platform.disk.limit = Limit(bytes);
         self
     }
 
-    /// Gives up the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does. The actors that only they had then begin
-    /// anew, and the alarm stays until [`Node::accept_loss`]. This suits caches and sessions. By default these actors wait for the nodes or
-    /// for an operator, however long that takes.
+    /// Gives up the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does.
+    /// The actors that only those nodes had then start from scratch, and the alarm stays until
+    /// [`Node::accept_loss`]. This suits caches and sessions. By default these actors stay
+    /// unavailable until the nodes return or an operator acts, however long that takes.
     ///
-    /// Set it on all nodes: the shortest limit counts. It needs a majority, and cannot be combined with
-    /// [`Refuse`](crate::config::OnPossibleLoss::Refuse).
+    /// Set it on all nodes: the shortest limit applies. It needs a majority, and cannot be combined
+    /// with [`Refuse`](crate::config::OnPossibleLoss::Refuse).
     #[must_use]
     pub fn give_up_after(mut self, limit: Duration) -> Self {
         self.platform.give_up_after = Some(limit);
         self
     }
 
-    /// Sets how many bytes of memory the process may take, the program's own included: at least 64 MiB. By default that is the limit of its
-    /// container, or else the memory of its machine. Near the budget, writes that create or grow a state fail with [`CallError::Full`]:
-    /// see [memory](crate::guide::memory).
+    /// Sets the memory budget: how many bytes the process may use, including the application's own
+    /// memory. At least 64 MiB. The default is the limit of the container, or else the memory of
+    /// the machine. Near the budget, writes that create or grow a state fail with
+    /// [`CallError::Full`]: see [memory](crate::guide::memory).
     ///
     /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a container does by default.
     #[must_use]
@@ -205,32 +217,37 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the cluster refuse growth as soon as the survivors of a lost node could not hold all copies. By default that only raises an
-    /// [alarm](crate::AlarmKind::NoFailoverRoom). It holds for the whole cluster if any member has it.
+    /// Makes the cluster refuse growth as soon as the survivors of a lost node could not hold all
+    /// copies. By default that only raises an [alarm](crate::AlarmKind::NoFailoverRoom). It applies
+    /// to the whole cluster if any member sets it.
     #[must_use]
     pub fn reserve_for_failover(mut self) -> Self {
         self.platform.budget.reserves_for_failover = true;
         self
     }
 
-    /// Sets for how long the members must be the same before actors [move](crate::guide::placement): 30 seconds by default. Give more than
-    /// the pause between two nodes of a rolling restart. After a member has gone, the wait is ten times as long.
+    /// Sets how long the membership must be stable before actors are
+    /// [rebalanced](crate::guide::placement): 30 seconds by default. Allow more than the pause
+    /// between two nodes of a rolling restart. After a member has gone, the wait is ten times as
+    /// long.
     ///
-    /// In a [`testing::Cluster`](crate::testing::Cluster), actors move by themselves only if this is set.
+    /// In a [`testing::Cluster`](crate::testing::Cluster), actors are rebalanced automatically only
+    /// if this is set.
     #[must_use]
     pub fn rebalance_after(mut self, time: Duration) -> Self {
         self.platform.rebalancing = Some(Rebalancing::After(time));
         self
     }
 
-    /// Lets actors move only when [`Node::rebalance`] asks for it. It holds for the whole cluster if any member has it.
+    /// Disables automatic rebalancing, so that actors move only on [`Node::rebalance`]. It applies
+    /// to the whole cluster if any member sets it.
     #[must_use]
     pub fn never_rebalance(mut self) -> Self {
         self.platform.rebalancing = Some(Rebalancing::OnRequest);
         self
     }
 
-    /// Makes the end of the node take all that its disk has not synced, as a power cut may.
+    /// Simulates power loss: when the node ends, its disk loses everything that was not fsynced.
     #[doc(hidden)]
     #[must_use]
     pub fn play_power_cuts(mut self) -> Self {
@@ -238,7 +255,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets for how long the node waits for a folder if the others have everything, for tests.
+    /// For tests: sets how long the node waits for a missing store if the others have all the data.
     #[doc(hidden)]
     #[must_use]
     pub fn wait_for_folders(mut self, patience: Duration) -> Self {
@@ -246,55 +263,59 @@ impl NodeBuilder {
         self
     }
 
-    /// Forgets the cluster of the last node that had this name here. Otherwise the node looks for that cluster. Records on the
-    /// [disk](Self::disk) are set aside.
+    /// Forgets the cluster of the last node that had this name here. Otherwise the node tries to
+    /// rejoin that cluster. Records on the [disk](Self::disk) are set aside.
     #[must_use]
     pub fn begin_anew(mut self) -> Self {
         self.begins_anew = true;
         self
     }
 
-    /// Says where the other nodes reach this one, as `HOST` or `HOST:PORT`, if they see it at another address than the one where it
-    /// listens: behind published ports of a container, for example.
+    /// Sets the advertised address, as `HOST` or `HOST:PORT`, if other nodes reach this one at a
+    /// different address than it listens on: behind the published ports of a container, for
+    /// example.
     ///
-    /// By default they use the address where it listens. If it listens on all addresses, they use the host of its name, and the address
-    /// at which they have seen it.
+    /// By default they use the listen address. If the node listens on all interfaces, they use the
+    /// host in its name, and the address at which they have seen it.
     #[must_use]
     pub fn advertise(mut self, addr: impl Into<String>) -> Self {
         self.platform.advertise = Some(addr.into());
         self
     }
 
-    /// Names the zone of the machine that the node runs on, such as a data centre. Each server has a backup on another machine, and in another
-    /// zone, as long as there is one. For that, some servers have one backup more than [`Config::backups`]. Nodes tell machines apart by
-    /// themselves.
+    /// Sets the zone (failure domain) of the node's machine, such as a data centre. Each actor has
+    /// a backup on another machine, and in another zone, if there is one. For that, some actors
+    /// have one backup more than [`Config::backups`]. Nodes tell machines apart automatically.
     #[must_use]
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.platform.zone = name.into();
         self
     }
 
-    /// Lets a cluster begin when this many nodes are there, this one included, whatever their names are. By default it begins when all
-    /// nodes of [`Config::connect`] are there.
+    /// Bootstraps the cluster when this many nodes are present, including this one, whatever their
+    /// names are. By default it bootstraps when all nodes of [`Config::connect`] are present.
     ///
-    /// This is for replicas that find each other behind the name of a service, and that come and go under new names and addresses.
-    /// Nobody waits for one that is known to have ended. Give all of them the same number: that of all replicas. With fewer, two clusters
-    /// may begin. With [disks](Self::disk), so many nodes wait a minute for folders that are missing, and then go on without them.
+    /// This is for replicas that discover each other through a service name, and that come and go
+    /// under new names and addresses. The cluster does not wait for a node that is known to have
+    /// ended. Give all nodes the same number: the total number of replicas. With a lower number,
+    /// two clusters may bootstrap (split brain). With [disks](Self::disk), this many nodes wait a
+    /// minute for missing stores, and then continue without them.
     #[must_use]
     pub fn begin_with(mut self, nodes: usize) -> Self {
         self.platform.begin_with = nodes;
         self
     }
 
-    /// Lets the node go on answering for this time when it is told to leave. It is not [ready](Node::is_ready) meanwhile, so a load
-    /// balancer that asks has the time to notice. The leave takes that much longer. By default it begins at once.
+    /// Graceful shutdown: keeps the node answering for this time after it is told to leave. It is
+    /// not [ready](Node::is_ready) meanwhile, so that a load balancer's health check has time to
+    /// notice. The leave takes that much longer. By default it begins at once.
     #[must_use]
     pub fn drain(mut self, time: Duration) -> Self {
         self.platform.drain = time;
         self
     }
 
-    /// Puts the node into the cluster of a test: it gets its name, its neighbours and its files from `place`.
+    /// Puts the node into a test cluster: it gets its name, its peers and its files from `place`.
     pub(crate) fn in_test(mut self, place: &Config, cuts: &Arc<Cuts>) -> Self {
         let place = place.clone();
         self.config = Config {
@@ -320,7 +341,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Breaks a rule of the protocol on purpose, for tests that must find it.
+    /// Injects a defect that breaks a protocol rule, for tests that must detect it.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[must_use]
@@ -333,13 +354,14 @@ impl NodeBuilder {
         self
     }
 
-    /// Starts the node: it listens, and looks for its cluster or waits to be connected. A caller that gives up
-    /// waiting leaves no node behind.
+    /// Starts the node: it listens, and looks for its cluster or waits to be connected. Dropping
+    /// the future leaves no node behind.
     ///
     /// # Errors
     /// See [`StartError`].
     pub fn start(self) -> BoxFuture<'static, Result<Node, StartError>> {
-        // In a box, this is compiled with the library. Otherwise each program would compile the whole node.
+        // Boxed, the future is compiled with the library. Otherwise each application would compile
+        // the whole node.
         Box::pin(self.run())
     }
 
@@ -371,7 +393,8 @@ impl NodeBuilder {
         if is_solo {
             return Node::start_solo(config, platform, known, planted).await;
         }
-        // The start has a task of its own: if the caller gives up, the node still finishes its start, and then leaves.
+        // The start runs in a task of its own: if the caller gives up, the node still finishes
+        // starting, and then leaves.
         let started = Node::start(config, platform, begins_anew, known, planted, cuts);
         let node = match tokio::spawn(started).await {
             Ok(started) => started?,
@@ -397,18 +420,18 @@ impl fmt::Debug for NodeBuilder {
 
 /// A running node; clones are handles to the same one.
 ///
-/// A node lives as long as somebody has a handle to it. When the last one is dropped, it [leaves](Self::leave), in the
-/// background; until it has left, no other process can take its name.
+/// A node runs as long as a handle to it exists. When the last one is dropped, the node
+/// [leaves](Self::leave) in the background. Until it has left, no other process can take its name.
 #[derive(Clone)]
 pub struct Node {
     shared: Arc<Shared>,
-    /// The way to all servers.
+    /// The transport for calls to all actors.
     calls: Arc<dyn Calls>,
     addr: SocketAddr,
-    /// The other nodes of this machine. None if this node is solo.
+    /// The registry of this machine's nodes. None if this node is solo.
     registry: Option<Registry>,
     door: Arc<OnceLock<Door>>,
-    /// Keeps the node alive: only handles have it.
+    /// Keeps the node running. Only handles hold it.
     life: Arc<Life>,
 }
 
@@ -421,7 +444,7 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// Begins to build a node with this configuration, or of this name.
+    /// Begins to build a node from a configuration or a name.
     pub fn builder(config: impl Into<Config>) -> NodeBuilder {
         NodeBuilder {
             config: config.into(),
@@ -478,7 +501,7 @@ impl Node {
             listen: config.listen,
             before: before.map(|record| record.addr),
             avoid: registry.ports_of_others(&name),
-            // Long before the peer is suspected.
+            // Long before the failure detector suspects the peer.
             silence: Duration::from_millis(config.timings.suspicion.0 * 3 / 10),
             cuts,
             ..NetConfig::new(cookie)
@@ -566,7 +589,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts a node that serves alone, without backups. It has no membership: its view stays, with a lease for ever.
+    /// Starts a solo node, which serves without backups. It has no membership: its view never
+    /// changes, and its lease never expires.
     async fn start_solo(
         mut config: Config,
         platform: Platform,
@@ -617,7 +641,8 @@ impl Node {
         node.start_parts(&view, runners).await?;
         let shared = Arc::clone(&node.shared);
         let Some(folder) = folder else {
-            // There is no membership, so nobody must wait for its answer.
+            // There is no membership, so close its inbox: no caller must wait for an answer from
+            // it.
             shared.members.close();
             solo::serve(&shared, &view);
             return Ok(node);
@@ -632,7 +657,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts the thread of the disk, before the parts. Returns the folder.
+    /// Starts the disk writer thread, before the shards. Returns the store's description.
     fn start_writer(&self, (store, folder): (Store, Folder)) -> Result<Folder, StartError> {
         let shared = &self.shared;
         let (parts, members) = (shared.parts.clone(), Arc::clone(&shared.members));
@@ -647,7 +672,7 @@ impl Node {
         Ok(folder)
     }
 
-    /// Starts the actors of the parts.
+    /// Starts the ractor actors of the shards, and the ticker.
     async fn start_parts(&self, view: &View, runners: Vec<Arc<Runner>>) -> Result<(), StartError> {
         for runner in &runners {
             let part = Arc::clone(runner.part());
@@ -661,7 +686,7 @@ impl Node {
         Ok(())
     }
 
-    /// Starts the guardian, and the actors that drive the protocol.
+    /// Starts the guardian, and the ractor actors that drive the protocol.
     async fn begin(
         &self,
         mut machine: Members,
@@ -696,7 +721,7 @@ impl Node {
         Ok(())
     }
 
-    /// Lets shells attach to this node. If the door cannot be opened, the node works without it.
+    /// Opens the admin socket, to which shells attach. If that fails, the node works without it.
     fn open_door(&self, commands: Commands) {
         let (Some(registry), Some(net)) = (&self.registry, self.shared.net().cloned()) else {
             return;
@@ -708,7 +733,7 @@ impl Node {
             }
         };
         let _ = self.door.set(door);
-        // The door has only a weak reference, so that it does not keep the node alive.
+        // The admin socket has only a weak reference, so that it does not keep the node running.
         let (life, stopped) = (Arc::downgrade(&self.life), self.life.stopped());
         let (shared, addr, registry) = (self.shared.clone(), self.addr, registry.clone());
         let (door, calls) = (Arc::clone(&self.door), Arc::clone(&self.calls));
@@ -755,7 +780,8 @@ impl Node {
         self.registry.as_ref().map(Registry::dir)
     }
 
-    /// Whether a load balancer should send requests here: the node answers, and has not been told to leave.
+    /// The readiness check for a load balancer: the node answers requests, and has not been told to
+    /// leave.
     pub fn is_ready(&self) -> bool {
         self.view().status.answers() && !self.shared.drains.load(Ordering::Acquire)
     }
@@ -764,7 +790,7 @@ impl Node {
     /// machine are found by name, others at port 21500 unless another is given.
     ///
     /// # Errors
-    /// See [`ConnectError`]; within 5 s if nobody answers.
+    /// See [`ConnectError`]. Fails within 5 s if the peer does not answer.
     pub async fn connect(&self, peer: &str) -> Result<(), ConnectError> {
         if self.is_leaving() {
             return Err(ConnectError::Stopped);
@@ -824,36 +850,37 @@ impl Node {
         self.server_count()
     }
 
-    /// How many servers this node has, owned or copied; see [`Config::actors_max`].
+    /// How many actors this node holds, as owner or as keeper; see [`Config::actors_max`].
     pub fn server_count(&self) -> usize {
         self.holdings().total()
     }
 
-    /// Waits until `condition` holds for this node's view of the cluster. If the node stops before, this never returns (see
-    /// [`stopped`](Self::stopped)).
+    /// Waits until `condition` holds for this node's view of the cluster. If the node stops first,
+    /// this never returns (see [`stopped`](Self::stopped)).
     pub async fn wait_for(&self, mut condition: impl FnMut(&ViewInfo) -> bool) -> ViewInfo {
         let mut info = self.shared.info.subscribe();
         match info.wait_for(|info| condition(info)).await {
             Ok(info) => info.clone(),
-            // The sender lives in `self.shared`.
+            // The channel cannot close, because `self.shared` holds the sender.
             Err(_) => self.view(),
         }
     }
 
-    /// The server `key` of the kind `G`, wherever it lives: to call it, or to cast to it.
+    /// A handle to the actor `key` of type `G`, wherever it runs, for calls and casts.
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
         Server::new(&self.calls, key)
     }
 
-    /// The servers of kind `G` that live on this node, sorted by key. The list is made while the servers work: each one that
-    /// lives here all the time is in it once, with its state at the moment when the list reached it.
+    /// The actors of type `G` that run on this node, sorted by key. The actors keep working during
+    /// the listing. Each one that stays here throughout appears once, with its state at the moment
+    /// when the listing reached it.
     ///
     /// # Errors
     /// See [`CallError`].
     pub async fn local<G: GenServer>(&self) -> Result<Vec<LocalServer<G::State>>, CallError> {
         let _turn = self.shared.listing.lock().await;
         let local = self.list(Kind::of(G::NAME)).await?;
-        // There may be millions of servers: decoding them would block a thread of the runtime.
+        // There may be millions of actors: deserializing them would block a thread of the runtime.
         match tokio::task::spawn_blocking(|| read_local::<G>(local)).await {
             Ok(found) => found,
             Err(error) => match error.try_into_panic() {
@@ -863,17 +890,17 @@ impl Node {
         }
     }
 
-    /// Waits until the inside of this node has answered: its membership, and all parts of the key space. No other node is needed for that. A
-    /// node that hangs does not answer. So this is what a watchdog should ask.
+    /// The liveness check for a watchdog: waits until this node's membership and all its shards
+    /// have responded. It needs no other node. If the node hangs, this does not return.
     pub async fn respond(&self) {
         let (port, answer) = oneshot::channel();
         self.shared.members.push(ToMembers::Respond(port));
-        // Nobody answers if the node has stopped. Then it does not hang.
+        // A node that has stopped does not answer, but it does not hang either.
         let _ = answer.await;
         let _ = self.list(Kind::of("")).await;
     }
 
-    /// Copies all servers of that kind. The caller must hold the `listing` lock meanwhile.
+    /// Copies all local actors of that type. The caller must hold the `listing` lock meanwhile.
     async fn list(&self, kind: Kind) -> Result<Vec<Local>, CallError> {
         let mut local = Vec::new();
         for part in &self.shared.parts {
@@ -884,7 +911,7 @@ impl Node {
         Ok(local)
     }
 
-    /// Where the server `key` of kind `G` is; none if there is no such server.
+    /// Where the actor `key` of type `G` is; none if it does not exist.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -901,10 +928,12 @@ impl Node {
         }))
     }
 
-    /// Deletes the server `key` of kind `G`, wherever it is, with its state and all its backups. Returns false if there is none.
+    /// Deletes the actor `key` of type `G`, wherever it is, with its state and all its backups.
+    /// Returns false if it does not exist.
     ///
-    /// If the outcome is unknown, do not delete again if somebody may write anew meanwhile: the first try may come late, and
-    /// delete that. [`Server::delete`] with an [id](Server::with_id) counts once.
+    /// If the outcome is unknown, do not retry if another client may write to the actor meanwhile:
+    /// the first try may arrive late, and delete that write. [`Server::delete`] with an
+    /// [id](Server::with_id) is idempotent.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -915,7 +944,7 @@ impl Node {
         self.ask(key_of::<G>(key)?, call::delete()).await
     }
 
-    /// Asks a server something that needs no handler, and so no type.
+    /// Sends an actor a request that needs no handler, and so no type.
     async fn ask<T: DeserializeOwned>(
         &self,
         key: KeyRef<'_>,
@@ -926,9 +955,10 @@ impl Node {
         encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Answer)
     }
 
-    /// Kills the server `key` of kind `G` if it lives on this node, as a crash would. Returns false if it does not. The server's
-    /// supervisor starts it again, and does not wait for a running handler: the handler may go on until its next wait, but its
-    /// changes to the state do not count.
+    /// Kills the actor `key` of type `G` as a crash would, if it runs on this node. Returns false
+    /// if it does not. The actor's supervisor restarts it without waiting for a running handler.
+    /// That handler may continue until it next suspends, but its changes to the state are
+    /// discarded.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -941,9 +971,11 @@ impl Node {
         answer.await.map_err(|_| CallError::Leaving)
     }
 
-    /// Vouches that the processes of `names` (short or whole) are gone for good, so that nobody waits for them any more, nor for their
-    /// folders. A node that runs without its folder can be forgotten, too: it goes on as a newcomer. When all
-    /// [missing nodes](ViewInfo::missing_nodes) are forgotten, the actors that only they had begin anew.
+    /// Vouches that the processes of `names` (short or full) are gone for good, so that the cluster
+    /// stops waiting for them and for their stores. A node that runs without its store can be
+    /// forgotten, too: it continues as a newcomer. When all [missing
+    /// nodes](ViewInfo::missing_nodes) are forgotten, the actors that only they had start from
+    /// scratch.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -953,7 +985,7 @@ impl Node {
         let whole = |name: &&str| {
             let name = NodeName::new(*name);
             let mut meant = name.meant(name.as_str(), known.iter().copied());
-            // A node that has lost its folder may be back on another host.
+            // A node that has lost its store may be back on another host.
             if meant.iter().any(|it| info.waiting_for.contains(it)) {
                 meant.retain(|it| info.waiting_for.contains(it));
             }
@@ -969,9 +1001,10 @@ impl Node {
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
-    /// Accepts the loss of the data that only the vanished nodes had. This node, and the nodes that it reaches, then answer
-    /// again where they [refuse](crate::config::OnPossibleLoss::Refuse) or wait for disks, and the actors that wait for
-    /// [missing nodes](ViewInfo::missing_nodes) begin anew. Where the nodes have gone on, it ends their reports of the loss.
+    /// Accepts the loss of the data that only the vanished nodes had. This node, and the nodes that
+    /// it reaches, then resume answering if they [refuse](crate::config::OnPossibleLoss::Refuse) or
+    /// wait for disks. The actors that wait for [missing nodes](ViewInfo::missing_nodes) start from
+    /// scratch. If the nodes have continued anyway, this ends their reports of the loss.
     ///
     /// # Errors
     /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`] without a majority.
@@ -981,25 +1014,27 @@ impl Node {
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
-    /// Hands all data over, leaves the cluster, and stops. Waits until that is done, for 9 s at most after the [`drain`](NodeBuilder::drain).
-    /// All callers get the same result. A caller that gives up waiting, by a timeout for instance, does not stop the leave.
+    /// Graceful shutdown: hands all data over, leaves the cluster, and stops. Waits until that is
+    /// done, for 9 s at most after the [`drain`](NodeBuilder::drain). All callers get the same
+    /// result. Dropping the future, on a timeout for instance, does not cancel the leave.
     ///
-    /// If all members have [disks](NodeBuilder::disk), the node first waits a second for the others. If they all leave within that
-    /// time, none hands over, as with [`stop_all`](Self::stop_all).
+    /// If all members have [disks](NodeBuilder::disk), the node first waits a second for the
+    /// others. If they all leave within that time, this is a full shutdown and none hands over, as
+    /// with [`stop_all`](Self::stop_all).
     ///
     /// # Errors
-    /// See [`Failure`]; the node has stopped all the same.
+    /// See [`Failure`]. The node has stopped regardless.
     pub async fn leave(&self) -> Result<(), Failure> {
         self.life.leave();
         self.left().await
     }
 
-    /// Like [`leave`](Self::leave), but for good: the others do not expect this node back. When it is started again, it looks
-    /// for no cluster except the one that it is told to connect to. It empties its folder, and sets the records aside if nobody has
-    /// taken them.
+    /// Like [`leave`](Self::leave), but permanent: the others do not expect this node back. When it
+    /// is started again, it looks only for the cluster that it is told to connect to. It empties
+    /// its store, and sets the records aside if no other node has taken them.
     ///
     /// # Errors
-    /// See [`Failure`]; the node has stopped all the same.
+    /// See [`Failure`]. The node has stopped regardless.
     pub async fn leave_for_good(&self) -> Result<(), Failure> {
         self.life.leave_for_good();
         self.left().await
@@ -1029,7 +1064,7 @@ impl Node {
         let (stopped, door) = (self.life.stopped(), Arc::clone(&self.door));
         async move {
             let why = stopped.await;
-            // An attached shell may have sent `leave`, and waits for the answer.
+            // An attached shell may have sent `leave`, and be waiting for the answer.
             if let Some(door) = door.get() {
                 door.drained().await;
             }
@@ -1037,12 +1072,14 @@ impl Node {
         }
     }
 
-    /// Like [`stopped`](Self::stopped), but for a program that ends then: returns as soon as no other node needs this process. The
-    /// node has handed over what it could, has said farewell, and has closed its network. Its actors may still be in memory. With
-    /// very many of them, to end them takes longer than to hand them over, and the end of the process does it at once.
+    /// Like [`stopped`](Self::stopped), but for an application that exits afterwards: returns as
+    /// soon as no other node needs this process. The node has handed over what it could, has said
+    /// farewell, and has closed its network. Its actors may still be in memory. With very many
+    /// actors, stopping them takes longer than the handover, while the exit of the process ends
+    /// them at once.
     ///
-    /// If the process goes on instead, the node ends its actors in the background. Wait for [`stopped`](Self::stopped) before you
-    /// start another node.
+    /// If the process continues instead, the node stops its actors in the background. Wait for
+    /// [`stopped`](Self::stopped) before you start another node.
     pub fn departed(&self) -> impl Future<Output = Stopped> + Send + use<> {
         let (departed, door) = (self.life.departed(), Arc::clone(&self.door));
         async move {
@@ -1054,7 +1091,8 @@ impl Node {
         }
     }
 
-    /// Ends the node as the end of its process would: the others hear nothing, and nothing that still runs reaches them.
+    /// Simulates a crash of the node's process: the others are not notified, and nothing that still
+    /// runs reaches them.
     pub(crate) async fn crash(&self) {
         self.cut_power();
         self.shared.begin_leave();
@@ -1065,18 +1103,18 @@ impl Node {
         self.life.stopped().await;
     }
 
-    /// Whether the cookie of the cluster has this secret.
+    /// Whether the cluster's cookie has this secret.
     #[cfg(feature = "erlang")]
     pub(crate) fn has_secret(&self, secret: &[u8]) -> bool {
         self.shared.net().is_some_and(|net| net.has_secret(secret))
     }
 
-    /// Lets nothing more reach the disk of the node.
+    /// Simulates a power loss: no further write reaches the node's disk.
     pub(crate) fn cut_power(&self) {
         self.shared.writer().into_iter().for_each(Writer::cut_power);
     }
 
-    /// Kills an internal actor of the node, for tests of what happens then.
+    /// Kills an internal ractor actor of the node, for fault-injection tests.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     pub fn break_down(&self) {
@@ -1090,7 +1128,7 @@ impl Node {
     }
 }
 
-/// Warns if no panic can be contained, since the program was built so.
+/// Warns if the application was built with `panic = "abort"`, so that no panic can be contained.
 fn warn_if_fatal() {
     if cfg!(panic = "abort") {
         warn!(
@@ -1121,14 +1159,14 @@ fn hosts_of(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Result<Hosts, StartEr
     Hosts::of(&names).map_err(|reason| StartError::Other(reason.to_owned()))
 }
 
-/// The server types that stay off the disk, sorted.
+/// The actor types that are not persisted, sorted.
 fn off_disk(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Vec<Kind> {
     let off = types.iter().filter(|(_, server)| !server.is_on_disk());
     let off: BTreeSet<Kind> = off.map(|(kind, _)| *kind).collect();
     off.into_iter().collect()
 }
 
-/// Runs a step of the start that may block: a claim may have to wait, and files may be slow.
+/// Runs a startup step that may block: a claim may have to wait, and files may be slow.
 async fn blocking<T: Send + 'static>(
     step: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
@@ -1136,7 +1174,7 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|error| Err(StartError::Other(error.to_string())))
 }
 
-/// Makes what the actors of a node share, and what runs its parts.
+/// Creates a node's shared state, and the runners of its shards.
 fn inside(
     id: NodeId,
     cluster: ClusterId,
@@ -1179,7 +1217,7 @@ fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
     Ok(KeyRef::new(Kind::of(G::NAME), name))
 }
 
-/// Decodes the servers that the parts have listed, and sorts them by key.
+/// Deserializes the actors that the shards have listed, and sorts them by key.
 fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::State>>, CallError> {
     let mut found = Vec::with_capacity(local.len());
     for (key, data, version, keepers) in local {
@@ -1187,7 +1225,7 @@ fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::Stat
             continue;
         }
         let snapshot = Snapshot::decode(&data).map_err(CallError::Codec)?;
-        // A server that was deleted, or of which no call has succeeded, has no state.
+        // An actor has no state if it was deleted, or if none of its calls has succeeded.
         let Some(state) = snapshot.content.state() else {
             continue;
         };

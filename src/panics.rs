@@ -1,21 +1,22 @@
-//! What a panic may end. The application's code runs inside of a node: handlers, destructors, subscribers, callbacks. A panic
-//! there ends the call that it belongs to, and nothing of the node.
+//! Panic isolation. Application code runs inside a node: handlers, destructors, subscribers,
+//! callbacks. A panic there fails the call that it belongs to, and does not affect the node.
 
 use std::any::Any;
 use std::mem::forget;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Runs code of the application. Returns none if it panics.
+/// Runs application code. Returns None if it panics.
 pub(crate) fn caught<T>(code: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(code))
         .map_err(drop_payload)
         .ok()
 }
 
-/// Drops what a panic has thrown. Its destructor is code of the application, too.
+/// Drops a panic payload. Its destructor is application code, too.
 fn drop_payload(payload: Box<dyn Any + Send>) {
     if let Err(next) = catch_unwind(AssertUnwindSafe(|| drop(payload))) {
-        // A payload that throws another one: we leak the second, since it may go on like this for ever.
+        // The payload's destructor panicked with another payload. Leak that one, since this could
+        // repeat forever.
         forget(next);
     }
 }
@@ -27,7 +28,7 @@ mod tests {
 
     use super::*;
 
-    /// Panics when it is dropped, with one like itself.
+    /// Panics when it is dropped, with another value like itself as the payload.
     struct Endless;
 
     static DROPPED: AtomicUsize = AtomicUsize::new(0);
@@ -46,7 +47,7 @@ mod tests {
         assert_eq!(DROPPED.load(Ordering::Relaxed), 1);
     }
 
-    /// Runs code of the application when it is dropped.
+    /// Runs application code when it is dropped.
     struct Late;
 
     impl Drop for Late {

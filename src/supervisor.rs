@@ -1,12 +1,13 @@
-//! The policy of a supervisor, in OTP's words: what is restarted, and when.
+//! The restart policy of a supervisor, with OTP's names: which actors are restarted, and with what
+//! backoff.
 //!
-//! If a request crashes its server, that request is at fault, and the server restarts at once for all other requests.
-//! Only a server that cannot start backs off, and no other server is affected. OTP's supervisor gives up instead, and
-//! takes its other children with it.
+//! If a request crashes its actor, that request is at fault, and the actor restarts at once for all
+//! other requests. Only an actor that fails to start backs off, and no other actor is affected.
+//! OTP's supervisor gives up instead, and takes its other children with it.
 
 use std::time::{Duration, Instant};
 
-/// After which exits a server is restarted.
+/// After which exits an actor is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RestartKind {
     /// Every exit.
@@ -14,19 +15,19 @@ pub enum RestartKind {
     Permanent,
     /// Only an abnormal one (a panic, a kill).
     Transient,
-    /// None: the next request starts the server again.
+    /// None: the next request starts the actor again.
     Temporary,
 }
 
-/// When a server is restarted (strategy one-for-one): at once, unless it failed to start.
+/// When an actor is restarted (one-for-one strategy): at once, unless it failed to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
     /// Which exits are followed by a restart.
     pub kind: RestartKind,
-    /// The wait after a start that failed: [`init`](crate::GenServer::init) panicked, or the backup cannot be read. The wait
-    /// doubles with every further one, up to `backoff_max`.
+    /// The backoff after a failed start: [`init`](crate::GenServer::init) panicked, or the backup
+    /// cannot be deserialized. It doubles with every further failure, up to `backoff_max`.
     pub backoff_min: Duration,
-    /// The longest wait.
+    /// The longest backoff.
     pub backoff_max: Duration,
 }
 
@@ -44,13 +45,13 @@ impl Default for Restart {
 /// What a supervisor does about an exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// Start it again after that time.
+    /// Restart the actor after this delay.
     Again(Duration),
-    /// Leave it down until the next request.
+    /// Leave the actor stopped until the next request.
     Down,
 }
 
-/// How a server ended.
+/// How an actor ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
     /// By itself.
@@ -61,7 +62,7 @@ pub(crate) enum Exit {
     Unfit,
 }
 
-/// The failed starts of one server in a row.
+/// The consecutive failed starts of one actor, for exponential backoff.
 #[derive(Debug)]
 pub(crate) struct FailedStarts {
     count: u32,
@@ -77,7 +78,7 @@ impl FailedStarts {
         }
     }
 
-    /// Records that the server ended at `now`, and decides what to do.
+    /// Records that the actor ended at `now`, and decides what to do.
     pub(crate) fn exited(&mut self, now: Instant, policy: &Restart, exit: Exit) -> Verdict {
         match policy.kind {
             RestartKind::Permanent => {}
@@ -96,7 +97,8 @@ impl FailedStarts {
         Verdict::Again(wait.min(policy.backoff_max))
     }
 
-    /// Whether the server has started since its last failure. Otherwise it would have failed again by now.
+    /// Whether the actor has started successfully since its last failure. Otherwise it would have
+    /// failed again by now.
     pub(crate) fn are_over(&self, now: Instant, policy: &Restart) -> bool {
         let since = now.saturating_duration_since(self.last);
         self.count == 0 || since > policy.backoff_max * 2

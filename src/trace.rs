@@ -1,13 +1,18 @@
-//! How the spans of a caller go with a call to its handler.
+//! Distributed tracing: propagates a caller's spans with a call to its handler.
 //!
 //! ```text
-//!   caller's spans ── Trace::of_caller ──▶ request ──▶ any node ── CallSpan::open ──▶ span "call", around the handler
+//!   caller's spans ── Trace::of_caller ──▶ request ──▶ any node
+//!                                                         │ CallSpan::open
+//!                                                         ▼
+//!                                           span "call", around the handler
 //! ```
 //!
-//! A span means nothing in another process, so its fields travel as text, and the context of OpenTelemetry as headers. A handler on the
-//! caller's node gets them in the same way: what the log shows does not depend on where a server lives.
+//! A span means nothing in another process, so its fields are sent as text, and the OpenTelemetry
+//! context as headers. A handler on the caller's node gets them in the same way, so the log does
+//! not depend on where an actor runs.
 //!
-//! The subscriber belongs to the application. If it panics, the span is lost, and the call goes on.
+//! The subscriber belongs to the application. If it panics, the span is lost, and the call
+//! continues.
 
 mod fields;
 mod variants;
@@ -36,23 +41,25 @@ use crate::protocol::growing;
 
 use fields::{CALL_TARGET, Fields, TEXT_BYTES_MAX};
 
-/// The most bytes of headers that go with a call. Longer headers are left out before shorter ones.
+/// The most bytes of headers that are sent with a call. The longest headers are dropped first.
 const HEADER_BYTES_MAX: usize = 2_048;
 
-/// What a header counts besides its name and value: their two lengths.
+/// The overhead of a header besides its name and value: their two lengths.
 const LENGTH_BYTES: usize = 4;
 
 /// The longest trace that a node reads. It leaves room for what later releases add.
 const TRACE_BYTES_MAX: usize = 2 * (TEXT_BYTES_MAX + HEADER_BYTES_MAX);
 
-/// Whether some subscriber of this process has the layer. Until then, a call pays for two reads of this.
+/// Whether any subscriber of this process has the layer. Until then, tracing costs a call only two
+/// reads of this flag.
 static IS_IN_USE: AtomicBool = AtomicBool::new(false);
 
 type Headers = HashMap<String, String>;
 type Inject = Box<dyn Fn(&Span, &mut Headers) + Send + Sync>;
 type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 
-/// A layer for your `tracing` subscriber, by which the spans of a caller go with each call and cast to its handler, on any node.
+/// A layer for your `tracing` subscriber that propagates the caller's spans with each call and cast
+/// to its handler, on any node.
 ///
 /// ```
 /// use tracing_subscriber::prelude::*;
@@ -78,11 +85,13 @@ impl CallLayer {
         }
     }
 
-    /// Sends headers with each call, as HTTP does for distributed traces. `inject` writes them for the span of the caller. `extract` gets
-    /// them with the new span of the handler, before that is entered.
+    /// Sends headers with each call, as HTTP does for distributed tracing. `inject` writes them for
+    /// the caller's span. `extract` receives them with the handler's new span, before that span is
+    /// entered.
     ///
-    /// The map is an `Injector` and an `Extractor` of OpenTelemetry, so this works with any of its releases: see
-    /// [tracing](crate::guide::tracing#opentelemetry). The headers have 2 KiB together; the longest ones are left out.
+    /// The map is an `Injector` and an `Extractor` of OpenTelemetry, so this works with any of its
+    /// releases: see [tracing](crate::guide::tracing#opentelemetry). The headers are limited to 2
+    /// KiB in total; the longest ones are dropped.
     pub fn propagate(
         self,
         inject: impl Fn(&Span, &mut HashMap<String, String>) + Send + Sync + 'static,
@@ -130,7 +139,7 @@ impl fmt::Debug for CallLayer {
     }
 }
 
-/// What goes with a call.
+/// The trace context that is sent with a call.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Trace {
     /// The spans of the caller with their fields, the outermost first.
@@ -139,7 +148,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// The encoded trace of the current span. None without a span, or without the layer.
+    /// The serialized trace of the current span. None without a span, or without the layer.
     #[inline]
     pub(crate) fn of_caller() -> Option<Arc<Blob>> {
         IS_IN_USE.load(Relaxed).then(|| caught(Self::current))??
@@ -166,7 +175,7 @@ impl Trace {
         Some(Arc::new(bytes.into()))
     }
 
-    /// The trace of a request. It is empty if the request has none, or bytes that no node sends.
+    /// The trace of a request. It is empty if the request has none, or an invalid one.
     fn of(request: &Request) -> Self {
         let bytes = request.trace.as_deref();
         let bytes = bytes.filter(|bytes| bytes.len() <= TRACE_BYTES_MAX);
@@ -176,7 +185,7 @@ impl Trace {
     }
 }
 
-/// The shortest headers, as many as a call takes along.
+/// The shortest headers, as many as fit into a call.
 fn shortest(headers: Headers) -> Vec<(String, String)> {
     let bytes = |(name, value): &(String, String)| LENGTH_BYTES + name.len() + value.len();
     let mut headers = Vec::from_iter(headers);
@@ -189,11 +198,12 @@ fn shortest(headers: Headers) -> Vec<(String, String)> {
     headers
 }
 
-/// The span in which a server handles one request, if there is one.
+/// The span in which an actor handles one request, if there is one.
 pub(crate) struct CallSpan(Option<Box<Span>>);
 
 impl CallSpan {
-    /// Opens the span for a call, a deletion or the call of a timer, if the subscriber has the layer. `C` is the type of the calls.
+    /// Opens the span for a call, a deletion or a timer's call, if the subscriber has the layer.
+    /// `C` is the type of the calls.
     #[inline]
     pub(crate) fn open<C: DeserializeOwned>(server: &str, key: &str, request: &Request) -> Self {
         let span = || caught(|| Self::span(server, key, request, variants::of::<C>))?;
@@ -243,7 +253,8 @@ impl CallSpan {
 
     /// Runs code in the span.
     pub(crate) fn in_scope<T>(&self, code: impl FnOnce() -> T) -> T {
-        // Not `Span::enter`: if one layer panics there, the subscriber has entered the span, and no guard would leave it.
+        // Not `Span::enter`: if one layer panics there, the subscriber has entered the span, and no
+        // guard would exit it.
         self.tell(Dispatch::enter);
         let result = code();
         self.tell(Dispatch::exit);

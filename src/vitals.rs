@@ -1,4 +1,4 @@
-//! The numbers and the alarms that a node tells a monitoring system.
+//! The metrics and alarms that a node reports to a monitoring system.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, Utc};
 
-/// The numbers of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counts begin with the start of the node.
-// Nodes of neighbouring releases read these fields by their names.
+/// The metrics of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counters start
+/// at zero when the node starts.
+// Nodes of adjacent releases read these fields by name.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -19,40 +20,44 @@ pub struct Vitals {
     pub epoch: u64,
     /// How many members that view has.
     pub members: u64,
-    /// How many backups each server should have.
+    /// How many backups each actor should have.
     pub backups: u64,
-    /// For how long the node may answer without hearing from the others. None if it is solo.
+    /// The remaining lease: how long the node may answer without hearing from the others. None if
+    /// it is solo.
     pub lease_ms: Option<u64>,
     /// How many nodes it has seen join.
     pub nodes_joined: u64,
     /// How many nodes it has seen vanish without leaving.
     pub nodes_lost: u64,
-    /// The servers that live on this node.
+    /// The active actors on this node.
     pub awake: u64,
-    /// Its copies of servers at rest.
+    /// Its copies of passivated actors.
     pub at_rest: u64,
-    /// Its copies of servers that live on other nodes. When a new node takes over as their keeper, this one may still hold an older copy.
-    /// So all nodes together may keep more copies than there are backups.
+    /// Its copies of actors that run on other nodes. When a new node takes over as their keeper,
+    /// this one may still hold an older copy. So all nodes together may keep more copies than there
+    /// are backups.
     pub kept: u64,
-    /// How many of all these are known to lack a copy on another node.
+    /// How many of all these are known to be under-replicated: they lack a copy on another node.
     pub copies_missing: u64,
     /// The calls of its clients that wait for an answer.
     pub waiting_calls: u64,
     /// See [`Node::waiting_bytes`](crate::Node::waiting_bytes).
     pub waiting_bytes: u64,
-    /// How often a server has crashed here.
+    /// How often an actor has crashed here.
     pub crashes: u64,
-    /// Its disk has all changes that are older than this. None if it has no disk.
+    /// The lag of its disk, which has all changes that are older than this. None if it has no disk.
     pub disk_behind_ms: Option<u64>,
     /// How many bytes its records on the disk take.
     pub disk_bytes: Option<u64>,
-    /// The calls of its clients, by server type. Empty until [`Node::count_calls`](crate::Node::count_calls) is called.
+    /// The calls of its clients, by actor type. Empty until
+    /// [`Node::count_calls`](crate::Node::count_calls) is called.
     pub calls: Vec<CallCounts>,
     /// Its alarms.
     pub alarms: Vec<Alarm>,
     /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the allocator keeps does not count.
     pub memory_used: u64,
-    /// Its memory budget. None if the system names no limit, or if the node runs 0.2.8 or earlier.
+    /// Its memory budget. None if the system reports no limit, or if the node runs 0.2.8 or
+    /// earlier.
     pub memory_max: Option<u64>,
     /// The anonymous resident memory of its process. None if that is not measured.
     pub memory_resident: Option<u64>,
@@ -60,7 +65,8 @@ pub struct Vitals {
     pub memory_stored: u64,
     /// The memory that the passivation of all its actors would free, at least.
     pub memory_active: u64,
-    /// The memory that the node would need without active actors, after the loss of the member that would leave it most.
+    /// The memory that the node would need, without active actors, after the loss of the member
+    /// from which it would take over the most.
     pub memory_after_failover: u64,
     /// How many calls it has refused with [`CallError::Full`](crate::CallError::Full).
     pub writes_refused: u64,
@@ -90,12 +96,13 @@ pub struct LargestState {
     pub bytes: u64,
 }
 
-/// The calls, reads and deletions that the clients of one node have asked of one server type. Casts and the calls of handlers do not count.
+/// The calls, reads and deletions that one node's clients have made to one actor type. Casts and
+/// the calls of handlers do not count.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct CallCounts {
-    /// The name of the server type.
+    /// The name of the actor type.
     pub server_type: String,
     /// How many have begun.
     pub calls: u64,
@@ -103,15 +110,17 @@ pub struct CallCounts {
     pub not_done: u64,
     /// How many of them have ended with an [unknown](crate::Outcome::Unknown) outcome.
     pub unknown: u64,
-    /// Every eighth call is timed. These are the counts of those that took up to each of [`TIMES`](Self::TIMES), and more than the one
-    /// before. The last count is of those that took longer.
+    /// A latency histogram of every eighth call. Each entry counts the calls that took up to the
+    /// corresponding bound in [`TIMES`](Self::TIMES), and more than the previous bound. The last
+    /// entry counts those that took longer.
     pub timed: Vec<u64>,
-    /// How long the timed calls took together.
+    /// The total latency of the timed calls.
     pub timed_us: u64,
 }
 
 impl CallCounts {
-    /// The bounds of [`timed`](Self::timed). They never change, since nodes of other releases read the counts.
+    /// The bucket bounds of [`timed`](Self::timed). They never change, since nodes of other
+    /// releases read the counts.
     pub const TIMES: &[Duration] = &[
         Duration::from_micros(25),
         Duration::from_micros(100),
@@ -129,7 +138,8 @@ impl CallCounts {
     ];
 }
 
-/// Something that needs an operator, for as long as it lasts: see [`Node::alarms`](crate::Node::alarms).
+/// A condition that needs an operator's attention, for as long as it lasts: see
+/// [`Node::alarms`](crate::Node::alarms).
 // A further field needs `serde(default)`: older nodes do not send it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -166,24 +176,25 @@ impl fmt::Display for Alarm {
     }
 }
 
-/// The alarms that there are. The page on [monitoring](crate::guide::monitoring#alarms) says what to do about each.
+/// The kinds of alarms. The guide to [monitoring](crate::guide::monitoring#alarms) explains what to
+/// do about each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum AlarmKind {
-    /// The node answers nobody, since it reaches too few others.
+    /// The node is not serving, since it reaches too few others for a quorum.
     NoMajority,
-    /// More nodes have vanished at once than the backups survive.
+    /// More nodes have vanished at once than the backups cover.
     PossibleLoss,
-    /// Some servers have fewer copies than they should.
+    /// Some actors are under-replicated: they have fewer copies than they should.
     CopyMissing,
-    /// The disk of this node takes nothing.
+    /// The disk of this node accepts no writes.
     DiskFull,
     /// The disk of this node is more than five seconds behind.
     DiskBehind,
-    /// More than half of what may wait on this node does.
+    /// The queues of this node are more than half full.
     TooMuchWaits,
-    /// The members were started with different settings.
+    /// The members were started with different cluster configs.
     OptionsDiffer,
     /// The memory that passivation cannot free is above 70 % of the budget.
     MemoryHigh = 8,
@@ -191,20 +202,20 @@ pub enum AlarmKind {
     MemoryFull,
     /// This node could not take over its share of a lost node.
     NoFailoverRoom,
-    /// This node has 80 % of the actors that it may have.
+    /// This node has reached 80 % of its limit of actors.
     ActorsNearLimit,
     /// The records on the disk take 80 % of their limit.
     DiskNearLimit,
     /// A state is larger than 3 MiB.
     StateNearLimit,
-    /// An alarm of a node of a later release.
+    /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
     Other = 7,
 }
 
 impl AlarmKind {
-    /// All that a node of this release raises.
+    /// All kinds that a node of this release raises.
     pub const ALL: &[Self] = &[
         Self::NoMajority,
         Self::PossibleLoss,

@@ -1,5 +1,6 @@
-//! A buffer with a wake-up flag, locked only for moments: many senders, and one reader at a time, who takes everything at once.
-//! `tests/interleavings.rs` tries all interleavings of a few senders and readers.
+//! A multi-producer batching buffer with a wake-up flag. The lock is held only briefly. One reader
+//! at a time takes all items at once. `tests/interleavings.rs` explores all interleavings of a few
+//! senders and readers.
 
 use crate::sync::{AtomicBool, Mutex, Ordering, lock};
 
@@ -7,7 +8,7 @@ use crate::sync::{AtomicBool, Mutex, Ordering, lock};
 pub(crate) struct Batch<T> {
     /// None once the buffer is closed.
     items: Mutex<Option<Vec<T>>>,
-    /// Whether a reader takes items, or is about to.
+    /// Whether a reader is taking items, or is about to.
     is_claimed: AtomicBool,
 }
 
@@ -30,17 +31,17 @@ impl<T> Batch<T> {
         true
     }
 
-    /// Makes the caller the reader, and returns true, unless there is a reader already. The new reader must
-    /// [`take`](Self::take) until nothing is left, or have another thread do so.
+    /// Makes the caller the reader and returns true, unless there already is one. The new reader
+    /// must call [`take`](Self::take) until nothing is left, or have another thread do so.
     pub(crate) fn claim(&self) -> bool {
-        // Usually there is a reader. Then this only reads the flag, since a write would move its cache line from core to core.
-        // The relaxed load loses no item: if `take` did not see an item, its sender locked the buffer after `take` did, and so
-        // sees the flag that `take` stored.
+        // Usually there is a reader. Then this only reads the flag, since a write would move its
+        // cache line from core to core. The relaxed load loses no item: if `take` missed an item,
+        // the sender locked the buffer after `take` did, and so sees the flag that `take` stored.
         !self.is_claimed.load(Ordering::Relaxed) && !self.is_claimed.swap(true, Ordering::AcqRel)
     }
 
-    /// Moves all items, in order, into `items`, which must be empty. Returns false if there were none: then the caller is the
-    /// reader no longer.
+    /// Moves all items, in order, into `items`, which must be empty. Returns false if there were
+    /// none: the caller is then no longer the reader.
     pub(crate) fn take(&self, items: &mut Vec<T>) -> bool {
         debug_assert!(items.is_empty(), "what was taken before is handled");
         loop {
@@ -50,7 +51,8 @@ impl<T> Batch<T> {
             if !items.is_empty() {
                 return true;
             }
-            // A store would do. But loom does not know that no store comes between the two halves of another thread's swap.
+            // A store would be enough. But loom does not model that no store can come between the
+            // two halves of another thread's swap.
             self.is_claimed.swap(false, Ordering::AcqRel);
             // A sender that put an item before this swap saw a reader, and woke nobody.
             if !self.has_items() || !self.claim() {

@@ -1,5 +1,6 @@
-//! The clients of this node that wait for an answer of one part. A call needs no timer of its own: the number of waiting
-//! clients is bounded, and the part looks at all of them with each tick.
+//! The pending replies of one shard: the reply channels of local clients, and their timeouts. A
+//! call needs no timer of its own, because the number of waiting clients is bounded and the shard
+//! checks all of them on each tick.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +15,23 @@ use crate::protocol::types::Key;
 
 use super::load::{Load, Waits};
 
-/// The client that gets an answer.
+/// The sending half of a client's reply channel.
 pub(crate) enum Port {
-    /// A client that called a server.
+    /// A client that called an actor.
     Call(oneshot::Sender<Answer>, Client),
-    /// A client that asked where a server is.
+    /// A client that asked where an actor is.
     Locate(oneshot::Sender<Result<Option<Located>, Answer>>),
     /// A client that lists keys.
     List(oneshot::Sender<Result<Page, Answer>>),
 }
 
-/// What a part must know of a client.
+/// What a shard must know about a client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client {
-    /// For how many ticks it waits.
+    /// The client's timeout, in ticks.
     patience: u32,
-    /// Whether it is a handler of this node. Its calls are carried out even when the node is about to leave: somebody may wait for
-    /// the handler.
+    /// Whether the client is a handler on this node. Its calls run even while the node is leaving,
+    /// because another call may be waiting for that handler.
     is_inside: bool,
 }
 
@@ -44,10 +45,10 @@ impl Client {
     }
 }
 
-/// The time between two ticks of a part's clock.
+/// The interval between two ticks of a shard's clock.
 pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 
-/// Converts a time to ticks, rounded up.
+/// Converts a duration to ticks, rounded up.
 pub(super) fn in_ticks(time: Duration) -> u32 {
     let ticks = time.as_millis().div_ceil(TICK.as_millis());
     // Differences of ticks must stay comparable when the clock wraps around.
@@ -55,7 +56,7 @@ pub(super) fn in_ticks(time: Duration) -> u32 {
 }
 
 impl Port {
-    /// Whether the client is a handler of this node.
+    /// Whether the client is a handler on this node.
     pub(super) fn is_inside(&self) -> bool {
         matches!(self, Self::Call(_, client) if client.is_inside)
     }
@@ -63,7 +64,7 @@ impl Port {
     /// Answers the client, unless it has given up.
     pub(super) fn answer(self, answer: Answer) {
         match self {
-            // This wakes the client, whose waker may be code of the application.
+            // This wakes the client, whose waker may be application code.
             Self::Call(port, _) => drop(caught(|| port.send(answer))),
             Self::Locate(port) => drop(port.send(Err(answer))),
             Self::List(port) => drop(port.send(Err(answer))),
@@ -71,26 +72,27 @@ impl Port {
     }
 }
 
-/// Why a call is refused before anything is done.
+/// Why a call is rejected before it has any effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
-    /// Too many clients wait, or too many bytes.
+    /// Too many clients or bytes are waiting (backpressure).
     Overloaded,
-    /// The part has ended.
+    /// The shard has shut down.
     Closed,
 }
 
-/// The client's end of a call.
+/// How the client receives the reply to its call.
 pub(crate) enum Reply {
-    /// The server has answered.
+    /// The actor has already answered.
     Now(Answer),
-    /// The part will answer. It gives up a client that has waited too long.
+    /// The shard will answer, and enforces the timeout.
     Later(Wait<Answer>),
-    /// The server's handler waits for something, and the part sets it no time limit. So the client must limit its own wait.
+    /// The actor's handler is suspended, and the shard sets no timeout for it. The client must
+    /// enforce its own.
     FromHandler(Wait<Answer>),
 }
 
-/// A client that waits for an answer.
+/// The receiving half of a client's reply channel. It counts the client as waiting.
 #[derive(Debug)]
 pub(crate) struct Wait<T> {
     answer: oneshot::Receiver<T>,
@@ -98,34 +100,35 @@ pub(crate) struct Wait<T> {
 }
 
 impl<T> Wait<T> {
-    /// Begins a wait. Returns the sender for the answer, and the client's end.
+    /// Creates a reply channel, and returns both halves.
     pub(super) fn begin(load: &Arc<Load>) -> (oneshot::Sender<T>, Self) {
         let (port, answer) = oneshot::channel();
         let _counted = load.wait();
         (port, Self { answer, _counted })
     }
 
-    /// Waits for the answer. None if nobody will answer.
+    /// Waits for the answer. Returns None if the sender was dropped.
     pub(crate) async fn answer(self) -> Option<T> {
         self.answer.await.ok()
     }
 }
 
-/// The ports of the clients whose calls the part has, by token. The part knows a client by its token alone. If a port is
-/// dropped, its client learns that the outcome is unknown.
+/// The reply senders of the calls that are pending in the shard, by token. The shard identifies a
+/// client only by its token. If a sender is dropped, its client learns that the outcome is unknown.
 #[derive(Default)]
 pub(super) struct Ports {
     entries: Slab<Entry>,
     /// Counts the calls so far, so that no token is used twice.
     serial: u32,
-    /// The part's clock. It may wrap around, since no call waits that long.
+    /// The shard's clock. It may wrap around, since no call waits that long.
     tick: u32,
 }
 
 struct Entry {
     serial: u32,
     since: u32,
-    /// The key under which the part has the call, to cancel it there. None if the server has already handled the call.
+    /// The key under which the shard holds the call, needed to cancel it. None if the actor has
+    /// already handled the call.
     key: Option<Key>,
     port: Port,
 }
@@ -144,7 +147,8 @@ impl Ports {
         token_of(serial, self.entries.insert(entry))
     }
 
-    /// Reads the memory of these clients' ports, all at once: it has left the cache while they waited.
+    /// Prefetches the reply channels of these clients in one pass. They have left the CPU cache
+    /// while the clients waited.
     pub(super) fn prefetch(&self, tokens: impl Iterator<Item = u64>) {
         for entry in tokens.filter_map(|token| self.entries.get(place_of(token))) {
             if let Port::Call(port, _) = &entry.port {
@@ -153,15 +157,16 @@ impl Ports {
         }
     }
 
-    /// Takes a client out, if it still waits.
+    /// Removes and returns a client's sender, if the client is still waiting.
     pub(super) fn take(&mut self, token: u64) -> Option<Port> {
         let place = place_of(token);
         let entry = self.entries.get(place)?;
         (token_of(entry.serial, place) == token).then(|| self.entries.remove(place).port)
     }
 
-    /// Advances the clock by one tick. Gives up the clients that have waited too long: those that called a server have a patience
-    /// of their own. Returns the tokens and keys of the calls that the part must cancel.
+    /// Advances the clock by one tick, and drops the clients that have timed out. Clients that
+    /// called an actor have their own timeout; the argument applies to all others. Returns the
+    /// tokens and keys of the calls that the shard must cancel.
     pub(super) fn tick(&mut self, patience: Duration) -> Vec<(u64, Key)> {
         let patience = in_ticks(patience);
         let mut late = Vec::new();
@@ -172,7 +177,8 @@ impl Ports {
                 Port::Call(_, client) => client.patience,
                 Port::Locate(_) | Port::List(_) => patience,
             };
-            // One tick more, since the next one comes early after a late one: no client is given up before its time.
+            // Allow one more tick, since the tick after a late one comes early. No client may time
+            // out too soon.
             let waits = now.wrapping_sub(entry.since) <= patience + 1;
             if !waits && let Some(key) = entry.key.take() {
                 late.push((token_of(entry.serial, place), key));
@@ -187,7 +193,7 @@ fn place_of(token: u64) -> usize {
     (token & u64::from(u32::MAX)) as usize
 }
 
-/// The highest bit stays free: such tokens are the part's own.
+/// The highest bit stays clear: tokens with that bit are reserved for the shard itself.
 fn token_of(serial: u32, place: usize) -> u64 {
     u64::from(serial & u32::MAX >> 1) << 32 | place as u64
 }

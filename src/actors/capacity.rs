@@ -1,4 +1,5 @@
-//! The regular work on the load of a whole node: it adds up what the shards count, and gives the result to the memory and the rebalancer.
+//! Samples the load of the node periodically: sums the counters of all shards, and feeds the result
+//! to memory admission control and the rebalancer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +21,12 @@ use super::rebalancer::Progress;
 use super::shared::Shared;
 use super::sure;
 
-/// The task that drops surplus records, while there is one.
+/// The sampler. It holds the task that drops surplus records, while one is running.
 #[derive(Default)]
 pub(super) struct Capacity(Option<JoinHandle<()>>);
 
 impl Capacity {
-    /// Takes a sample. The shards read its result at their next tick.
+    /// Takes a sample. The shards read the result on their next tick.
     pub(super) fn tick(&mut self, shared: &Arc<Shared>) {
         let (me, status) = (shared.me(), shared.info.borrow().status);
         let mut counts = Counts::default();
@@ -67,20 +68,21 @@ impl Shared {
         }
     }
 
-    /// Takes what a peer has reported.
+    /// Records the load that a peer has reported.
     pub(super) fn hear_load(&self, from: &NodeId, load: NodeLoad) {
         self.memory().hear(from, load.memory);
         lock(&self.rebalancer).hear(from, load.actors);
     }
 
-    /// Tells the memory and the rebalancer who the members are.
+    /// Passes the members of a view to memory admission control and the rebalancer.
     pub(super) fn note_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
         lock(&self.rebalancer).install(view);
     }
 }
 
-/// Lets the shards drop the surplus records that they found last time, once the disks of the new holders have them.
+/// Lets the shards drop the surplus records that they found last time, once those records are
+/// durable on their new holders.
 async fn drop_surplus(shared: Arc<Shared>) {
     // Unless all members have disks, nothing is durable anyway.
     if !matches!(sure::check_disks(&shared), Err(DiskError::NoDisk(_))) {

@@ -1,4 +1,4 @@
-//! Makes the calls that nobody waits for, once their part lets them go.
+//! Sends casts (fire-and-forget calls) once their shard releases them.
 
 use std::sync::Arc;
 
@@ -11,9 +11,10 @@ use crate::protocol::types::Key;
 
 use super::part::PartHandle;
 
-/// Sends casts in a task of their own: a handler may run in the task that calls it, and none may run in the driver.
+/// Sends casts from a separate task. A handler may run in the task that calls it, and no handler
+/// may run in the driver.
 pub(super) fn spawn(part: Arc<PartHandle>, casts: Vec<Cast>) {
-    // A leaving node waits until the casts are carried out.
+    // A leaving node waits until the casts have been handled.
     let queued = part.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
         send(
@@ -27,7 +28,7 @@ pub(super) fn spawn(part: Arc<PartHandle>, casts: Vec<Cast>) {
     });
 }
 
-/// Logs that a part had no room for the casts of a server, at most once a second.
+/// Logs that a shard dropped an actor's casts for lack of room. Rate-limited to once a second.
 pub(super) fn report_dropped(part: &PartHandle, key: &Key) {
     if let Some(suppressed) = part.this_node.throttles.casts.pass() {
         let (node, key) = (&part.this_node.name, one_line(key.name()));
@@ -35,7 +36,7 @@ pub(super) fn report_dropped(part: &PartHandle, key: &Key) {
     }
 }
 
-/// Sends calls that nobody waits for, and logs those that fail, as far as the limit lets them pass.
+/// Sends casts, and logs those that fail, subject to the rate limit.
 async fn send(calls: &dyn Calls, limit: &Throttle, casts: Vec<Cast>) {
     let begin = |Cast { key, request }| (calls.ask(key.borrowed(), request, None), key);
     let begun: Vec<_> = casts.into_iter().map(begin).collect();

@@ -1,5 +1,5 @@
-//! The servers whose changes clients of this node wait for. For each of them, one task asks for its version: at once when the
-//! server's node tells of a change, with each new view, and from time to time.
+//! Subscriptions of local clients to the changes of actors. One task per actor polls its version:
+//! at once when the owner sends a change notification, on each new view, and periodically.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,23 +13,24 @@ use crate::protocol::part::ASKED_AGAIN_MS;
 use crate::protocol::types::Key;
 use crate::sync::lock;
 
-/// The longest time until a version is asked for again.
+/// The longest interval between two polls of a version.
 pub(super) const ASKED_AGAIN: Duration = Duration::from_millis(ASKED_AGAIN_MS);
 
-/// The servers whose changes clients of this node wait for.
+/// The actors to which local clients are subscribed.
 #[derive(Default)]
 pub(crate) struct Changes(Mutex<HashMap<Key, Followed>>);
 
-/// A server whose version is followed.
+/// The subscription to one actor's version.
 #[derive(Clone)]
 pub(super) struct Followed {
     version: watch::Sender<Version>,
-    /// Wakes who follows it: the server has changed.
+    /// Wakes the polling task when the actor has changed.
     news: Arc<Notify>,
 }
 
 impl Changes {
-    /// The latest version of a server that this node has heard of. If nobody has followed the server so far, `begin` must.
+    /// Subscribes to the latest version of an actor that this node has seen. For the first
+    /// subscriber, `begin` must start the polling task.
     pub(super) fn follow(
         &self,
         key: &Key,
@@ -46,19 +47,20 @@ impl Changes {
         }
     }
 
-    /// The server's node says that the server has changed.
+    /// Handles a change notification from the actor's owner.
     pub(super) fn hear(&self, key: &Key) {
         if let Some(followed) = lock(&self.0).get(key) {
             followed.news.notify_one();
         }
     }
 
-    /// Forgets a server. Whoever waits for its changes hears that the node leaves.
+    /// Ends the subscription to an actor. Its subscribers learn that the node is leaving.
     pub(super) fn end(&self, key: &Key) {
         lock(&self.0).remove(key);
     }
 
-    /// Forgets a server if nobody waits for its changes any more.
+    /// Removes the subscription to an actor if it has no subscribers left. Returns whether it is
+    /// gone.
     pub(super) fn is_over(&self, key: &Key) -> bool {
         let mut followed = lock(&self.0);
         let is_over = |it: &Followed| it.version.receiver_count() == 0;
@@ -70,7 +72,7 @@ impl Changes {
 }
 
 impl Followed {
-    /// Notes the version that the server's node has told.
+    /// Records the version that the actor's owner has reported.
     pub(super) fn set(&self, now: Version) {
         self.version.send_if_modified(|last| {
             let is_new = now > *last;
@@ -79,7 +81,8 @@ impl Followed {
         });
     }
 
-    /// Waits until it is time to ask again: the server has changed, or nobody waits for it any more, or `pause` is over.
+    /// Waits until the next poll is due: the actor has changed, the last subscriber is gone, or
+    /// `pause` has elapsed.
     pub(super) async fn until_news(&self, pause: Duration) {
         tokio::select! {
             () = self.version.closed() => {}

@@ -1,18 +1,23 @@
-//! Servers that wait for each other in a circle: each has a handler whose call waits in the queue of the next one. One of the calls is
-//! refused, so that they go on.
+//! Deadlock detection. Actors deadlock when each has a handler whose call waits in the queue of the
+//! next. One call of the cycle is aborted, so that the others can proceed.
 //!
 //! ```text
-//!   a ──call 7──▶ b ──call 3──▶ c ──call 5──▶ a       The handler of a asks b for whom it waits, then c, and comes to a.
-//!                                                     Its call has the greatest number, so it has b refuse it.
+//!   a ──call 7──▶ b ──call 3──▶ c ──call 5──▶ a
+//!
+//!   The handler of a asks b whom it waits for, then asks c, and arrives at a.
+//!   Its call has the greatest number, so it makes b abort that call.
 //! ```
-//! A handler asks only if its call has waited for a moment. A busy server answers such a question at once.
+//! A handler sends probes only after its call has waited briefly. An actor answers a probe at once,
+//! even while its handler is suspended.
 //!
-//! - *One call of a circle is refused*: all its handlers see the same numbers. These are random, so that no server always loses. A call
-//!   that is being handled cannot be refused, and does not count.
-//! - *The call was not carried out*: the server takes it out of its queue, and then answers it.
-//! - *There was a circle*: the handler asks twice. If all calls are the same, all of them waited when the second round began.
+//! - *Exactly one call of a cycle is aborted*: all handlers in the cycle see the same numbers. The
+//!   numbers are random, so that no actor always loses. A call that is already being handled cannot
+//!   be aborted, and does not count.
+//! - *The aborted call did not run*: the actor removes it from its queue, and then answers it.
+//! - *The deadlock was real*: the handler traverses the cycle twice. If it finds the same calls,
+//!   all of them were waiting when the second traversal began.
 //!
-//! A server whose queue is full takes no questions. Then the circle ends when a call has waited too long.
+//! An actor whose queue is full accepts no probes. The deadlock then ends when a call times out.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -27,10 +32,11 @@ use crate::encoding;
 use crate::protocol::types::Key;
 use crate::sync::lock;
 
-/// For how long a call waits before its handler asks for the first time.
+/// How long a call waits before the first deadlock probe. The pause then doubles (exponential
+/// backoff).
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The longest pause between two questions, and for how long one waits for an answer.
+/// The longest pause between two probes, and the timeout of a probe.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A call that a handler waits for.
@@ -38,11 +44,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct OpenCall {
     /// Its number.
     number: u64,
-    /// The server that has it.
+    /// The actor that was called.
     at: Key,
 }
 
-/// The calls that the handlers of a node wait for, by the hashes of their servers.
+/// The calls that this node's handlers wait for, by the key hash of the calling actor.
 #[derive(Default)]
 pub(crate) struct OpenCalls(Mutex<HashMap<u64, Vec<OpenCall>>>);
 
@@ -71,14 +77,15 @@ impl OpenCalls {
         Noted(self, call)
     }
 
-    /// The calls that the handler of a server waits for.
+    /// The calls that an actor's handler waits for.
     pub(crate) fn of(&self, server: &Key) -> Vec<OpenCall> {
         let open = lock(&self.0);
         open.get(&server.hash()).cloned().unwrap_or_default()
     }
 }
 
-/// Waits for the answer to the call of a handler, and has the call refused if it is in a circle.
+/// Waits for the answer to a handler's call, and has the call aborted if it is chosen to break a
+/// deadlock.
 pub(crate) async fn answer<T>(
     (calls, open): (Arc<dyn Calls>, &OpenCalls),
     call: HandlersCall,
@@ -93,7 +100,7 @@ pub(crate) async fn answer<T>(
     }
 }
 
-/// Looks for circles again and again.
+/// Probes for a deadlock repeatedly, with exponential backoff.
 async fn watch(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Infallible {
     let mut pause = PAUSE;
     loop {
@@ -107,7 +114,8 @@ async fn watch(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Infallible {
     }
 }
 
-/// The calls in a circle with this one, if there is one: whether each is in a queue, and its number.
+/// The calls that form a cycle with this one, each as (is it queued, its number). Empty if there is
+/// no cycle.
 async fn circle(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Vec<(bool, u64)> {
     let mut asked = BTreeSet::new();
     let mut next = vec![(at.clone(), call.number, Vec::new())];
@@ -126,13 +134,14 @@ async fn circle(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Vec<(bool, u
     Vec::new()
 }
 
-/// Asks the server that has a call whether it is in its queue, and for whom its own handler waits. `refuses`: see [`Question`].
+/// Probes the actor that received a call: is the call still queued, and whom does the actor's own
+/// handler wait for? For `refuses`, see [`Question`].
 async fn ask(calls: &dyn Calls, server: &Key, number: u64, refuses: bool) -> (bool, Vec<OpenCall>) {
     let question = Question { number, refuses }.request();
     let Ok(asked) = calls.ask(server.borrowed(), question, Some(PAUSE_MAX)) else {
         return Default::default();
     };
-    // A server that is lost, or moves, is asked again later.
+    // An actor that is lost or is moving is probed again later.
     let outcome = asked.outcome().await.unwrap_or_default();
     let answer = call::read_outcome(&outcome).map(encoding::read);
     answer.ok().and_then(Result::ok).unwrap_or_default()

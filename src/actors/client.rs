@@ -1,4 +1,5 @@
-//! The calls of this node's clients and handlers: whether the node serves, the way into the part of the key, and the errors.
+//! The entry point for calls from local clients and handlers. It checks that the node is serving,
+//! routes the call to the key's shard, and maps the result to a `CallError`.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -27,17 +28,17 @@ use super::part::{PartHandle, part_of};
 use super::shared::Shared;
 use super::sure;
 
-/// The pause after a question for a version that failed.
+/// The pause before a failed version poll is retried.
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Shared {
-    /// Takes no more calls of clients, and ends their waits for changes.
+    /// Stops accepting calls from clients, and ends their subscriptions.
     pub(crate) fn begin_leave(&self) {
         self.leaving.store(true, Ordering::Release);
         self.leaves.send_replace(true);
     }
 
-    /// The part of that number, if this node serves.
+    /// The shard with that index, if this node is serving.
     fn part_that_serves(&self, part: usize) -> Result<&PartHandle, CallError> {
         if self.leaving.load(Ordering::Acquire) {
             return Err(CallError::Leaving);
@@ -48,30 +49,32 @@ impl Shared {
         Ok(&self.parts[part])
     }
 
-    /// Asks where a server is. None if there is no such server.
+    /// Locates an actor. Returns None if the actor does not exist.
     pub(crate) async fn locate(&self, key: KeyRef<'_>) -> Result<Option<Located>, CallError> {
         let part = self.part_that_serves(part_of(key))?;
         self.found(part, part.locate(key)).await
     }
 
-    /// The outcome of a probe whose home had no room to create the actor. That refusal does not show that the actor is absent: it needs no
-    /// lease, and may be older than the probe. A location does.
+    /// The outcome of a probe whose home had no room to create the actor. That refusal does not
+    /// prove that the actor is absent: it needs no lease, and may be older than the probe. A locate
+    /// request does prove it.
     async fn refused_probe(
         &self,
         probe: Probe,
         key: KeyRef<'_>,
         time_left: Duration,
     ) -> Result<Blob, CallError> {
-        // The probe was admitted, so it goes on while this node leaves.
+        // The probe was already admitted, so it continues while this node is leaving.
         let part = &self.parts[part_of(key)];
         match timeout(time_left, self.found(part, part.locate(key))).await {
             Ok(Ok(None)) => probe.outcome_if_absent(),
-            // The actor was created meanwhile, or its home does not say. The probe is not done.
+            // The actor was created meanwhile, or its home did not answer. The probe has had no
+            // effect.
             _ => Err(CallError::Overloaded),
         }
     }
 
-    /// The selected keys of a server type in one part whose hashes are `from` or greater, a range of them.
+    /// One page of the selected keys of an actor type in one shard, starting at the hash `from`.
     pub(crate) async fn keys(
         &self,
         part: usize,
@@ -86,7 +89,7 @@ impl Shared {
             .await
     }
 
-    /// Waits for what a part was asked to find.
+    /// Waits for the result of a locate or list request.
     async fn found<T>(
         &self,
         part: &PartHandle,
@@ -114,12 +117,12 @@ impl Shared {
         }
     }
 
-    /// The error for a key or a list that waits for missing members.
+    /// The error for a key or a list that is unavailable until missing members return.
     pub(crate) fn unavailable(&self) -> CallError {
         CallError::PossibleLoss(self.info.borrow().missing_nodes())
     }
 
-    /// The report for a condemned request, if no other node is left that could make it.
+    /// The crash report for a quarantined poison message, if no other node is left to produce it.
     fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
         let kind = self.types.get(&key.kind()).map_or("server", |it| it.name());
         let condemned = request.condemned().unwrap_or_default();
@@ -142,10 +145,10 @@ impl Shared {
     }
 }
 
-/// The way from a node's clients to its servers, and to those of other nodes.
+/// The transport from a node's clients to local and remote actors.
 pub(crate) struct NodeCalls {
     shared: Arc<Shared>,
-    /// Whether handlers call.
+    /// Whether the callers are handlers.
     is_inside: bool,
 }
 
@@ -158,7 +161,7 @@ impl NodeCalls {
     }
 }
 
-/// The same way from a node's inside. It does not keep the node in memory.
+/// The same transport for use inside the node. It does not keep the node alive.
 pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
 
 impl Calls for NodeCalls {
@@ -193,7 +196,7 @@ impl Calls for NodeCalls {
         let key = key.to_key();
         let begin = |followed| {
             let task = follow(Arc::downgrade(&self.shared), key.clone(), followed);
-            // In the runtime of the node: the one of this client may end sooner.
+            // Spawn on the node's runtime, because the client's runtime may shut down sooner.
             drop(self.shared.parts[0].runtime.spawn(task));
         };
         Ok(self.shared.changes.follow(&key, begin))
@@ -335,7 +338,7 @@ impl Calls for WeakNodeCalls {
     }
 }
 
-/// Follows the version of a server until nobody wants to know it, or the node begins to leave.
+/// Polls an actor's version until no subscriber is left, or the node begins to leave.
 async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
     let Some(mut leaves) = shared.upgrade().map(|node| node.leaves.subscribe()) else {
         return;
@@ -374,7 +377,7 @@ async fn ask_again_and_again(shared: &Weak<Shared>, key: &Key, followed: Followe
     }
 }
 
-/// Asks for the version of a server, and to hear of its next change.
+/// Requests an actor's version, and a notification of its next change.
 async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     let asked = node
         .calls
@@ -383,7 +386,7 @@ async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     encoding::read(call::read_outcome(&answer)?).map_err(CallError::Answer)
 }
 
-/// The error for a client that got no answer: the part has ended, or the client has waited too long.
+/// The error for a client that got no answer: the shard has shut down, or the call timed out.
 fn unanswered(part: &PartHandle, patience: Duration) -> CallError {
     if part.inbox.is_closed() {
         return CallError::Lost;

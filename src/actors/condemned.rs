@@ -1,4 +1,5 @@
-//! The report for the client of a call that ended its nodes. The rule is in `protocol/engine/suspects.rs`.
+//! The crash report for a quarantined poison message, a call that crashed its nodes. The rule is in
+//! `protocol/engine/suspects.rs`.
 
 use crate::call::Operation;
 use crate::encoding;
@@ -6,8 +7,8 @@ use crate::error::Crash;
 use crate::log::{one_line, warn};
 use crate::protocol::types::NodeName;
 
-/// Logs and returns the crash of the server `key`: all these `nodes` died with the request `asked`. Each such crash gets a line,
-/// without a limit, since few calls end two nodes.
+/// Logs and returns the crash report of the actor `key`: all `nodes` died while they held the
+/// request `asked`. The log line is not rate-limited, since few calls crash two nodes.
 pub(super) fn report(
     node: &NodeName,
     kind: &str,

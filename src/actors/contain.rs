@@ -1,5 +1,5 @@
-//! Keeps user code that panics or blocks from doing harm: [`contained`] turns a panic into a report, and [`discard`] runs
-//! destructors in a thread of their own.
+//! Fault isolation for user code that panics or blocks: [`contained`] turns a panic into a report,
+//! and [`discard`] runs destructors on a dedicated thread.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -19,18 +19,19 @@ use tokio::sync::oneshot;
 use crate::call;
 use crate::panics::caught;
 
-/// The most values that wait for their destructors. When there are more, [`discard`] runs the destructor itself.
+/// The bound of the destructor queue. Beyond it, [`discard`] runs the destructor inline
+/// (backpressure).
 const DISCARDED_MAX: usize = 1_000_000;
 
 thread_local! {
     static CONTAINED: Cell<Contained> = const { Cell::new(Contained::No) };
-    /// Whether this thread runs a destructor of user code.
+    /// Whether this thread is running a destructor of user code.
     static DROPS: Cell<bool> = const { Cell::new(false) };
-    /// The report of the last panic inside.
+    /// The report of the last contained panic.
     static REPORT: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Whether this thread is inside of [`contained`].
+/// Whether this thread is inside [`contained`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Contained {
     No,
@@ -39,7 +40,8 @@ enum Contained {
     Panicked,
 }
 
-/// Runs a future, and turns its panic into a report with the place in the source. `of`: the hash of the server whose handler it is.
+/// Runs a future, and turns a panic into a report with the source location. `of` is the key hash of
+/// the actor whose handler the future runs.
 pub(crate) async fn contained<T>(
     of: Option<u64>,
     future: Pin<&mut impl Future<Output = T>>,
@@ -67,13 +69,13 @@ pub(crate) async fn contained<T>(
     .await
 }
 
-/// Whether user code runs on this thread. If so, no other user code may run inside of it.
+/// Whether user code is running on this thread. If so, no other user code may run nested in it.
 pub(super) fn is_inside() -> bool {
     CONTAINED.get() != Contained::No
 }
 
-/// Drops a value whose destructor is user code, in a thread for such destructors. The destructor may block, and the caller may
-/// hold a lock, or be the task that reads what a peer sends.
+/// Drops a value whose destructor is user code, on a dedicated thread. The destructor may block,
+/// while the caller may hold a lock or be the task that reads from a peer.
 pub(super) fn discard<T: Send + 'static>(value: T) {
     static DISCARDED: OnceLock<Sender<Discarded>> = OnceLock::new();
     if !needs_drop::<T>() {
@@ -89,12 +91,12 @@ pub(super) fn discard<T: Send + 'static>(value: T) {
     }
     let thread = DISCARDED.get_or_init(start_dropping);
     if let Err(SendError(discarded)) = thread.send(discarded) {
-        // The system did not start the thread.
+        // The thread could not be started.
         discarded.drop_now();
     }
 }
 
-/// Waits until all values that were discarded before are dropped.
+/// Waits until all values discarded so far have been dropped.
 pub(crate) async fn all_dropped() {
     let (last, dropped) = oneshot::channel::<()>();
     discard(last);
@@ -115,7 +117,7 @@ impl Discarded {
     fn drop_now(self) {
         let _inside = self.runtime.as_ref().map(Handle::enter);
         let before = DROPS.replace(true);
-        // The hook has reported a panic already.
+        // The hook has already reported any panic.
         caught(|| drop(self.value));
         DROPS.set(before);
         COUNT.fetch_sub(1, Ordering::Relaxed);
@@ -125,14 +127,15 @@ impl Discarded {
 fn start_dropping() -> Sender<Discarded> {
     let (sender, discarded) = channel::<Discarded>();
     let drop_all = || discarded.into_iter().for_each(Discarded::drop_now);
-    // If the thread does not start, `discard` notices that nobody receives the values.
+    // If the thread fails to start, `discard` finds the channel closed.
     let _ = thread::Builder::new()
         .name("destructors".to_owned())
         .spawn(drop_all);
     sender
 }
 
-/// Installs a hook that keeps the panics of servers for their reports, and passes all others to the hook before it.
+/// Installs a panic hook that captures the panics of actors for their reports, and passes all
+/// others to the previous hook.
 fn install_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -143,7 +146,7 @@ fn install_hook() {
                 let place = info.location();
                 let place = place.map(|l| format!(" ({}:{})", l.file(), l.line()));
                 let report = message(info.payload()) + &place.unwrap_or_default();
-                // Fails while the thread ends, when its locals are gone.
+                // This fails during thread exit, when the thread-locals are gone.
                 let _ = REPORT.try_with(|place| place.replace(Some(report)));
             } else {
                 previous(info);
@@ -179,12 +182,12 @@ mod tests {
         assert_eq!(contained(None, pin!(async { 5 })).await, Ok(5));
     }
 
-    /// Its destructor blocks until it is let go, or the sender is gone.
+    /// Its destructor blocks until the test releases it or drops the sender.
     struct Stubborn(Receiver<()>, Arc<AtomicBool>);
 
     impl Drop for Stubborn {
         fn drop(&mut self) {
-            // Not for ever: a test that fails must end.
+            // Use a timeout, so that a failing test ends.
             let is_let_go = self.0.recv_timeout(Duration::from_secs(60)).is_ok();
             self.1.store(is_let_go, Ordering::SeqCst);
         }

@@ -1,8 +1,9 @@
-//! Drives one [`Part`] in a running node: turns what arrives into its inputs, and carries out its effects. The rules are all in the part.
-//! The driver adds the ports of clients, the running servers, the links and the clocks.
+//! The event loop of one [`Part`] in a running node: turns inbox items into inputs, and executes
+//! the effects. All protocol rules are in the shard. The driver adds the reply channels of clients,
+//! the running actors, the links and the clocks.
 //!
 //! ```text
-//!   inbox ──▶ Driver ──▶ Part ──┬─▶ effects ──▶ Servers: start, run, stop
+//!   inbox ──▶ Driver ──▶ shard ─┬─▶ effects ──▶ Servers: start, run, stop
 //!                               │           └─▶ answers to clients, casts
 //!                               └─▶ frames ───▶ links to other nodes
 //! ```
@@ -47,10 +48,10 @@ use super::servers::Servers;
 use super::shared::Shared;
 use super::sizes::Sizes;
 
-/// How many rounds a part runs before other tasks get their turn.
+/// How many rounds of the event loop a shard runs before it yields to other tasks.
 const ROUNDS_MAX: usize = 4;
 
-/// Drives one part. Only one thread at a time uses it: see [`Runner`](super::runner::Runner).
+/// Drives one shard. Only one thread at a time uses it: see [`Runner`](super::runner::Runner).
 pub(super) struct Driver {
     shared: Arc<Shared>,
     handle: Arc<PartHandle>,
@@ -59,27 +60,30 @@ pub(super) struct Driver {
     lease: Leased,
     servers: Servers,
     ports: Ports,
-    /// The handlers that wait for a backup, by token. The part limits their number, and answers each of them.
+    /// The handlers that wait for replication, by token. The shard bounds their number, and answers
+    /// each of them.
     handlers: Slab<oneshot::Sender<()>>,
-    /// The driver answers these ports when the part is quiet. The hand-over has one at most, and so has a stop of all.
+    /// The driver signals these senders when the shard has drained. A handover has at most one, and
+    /// so has a full shutdown.
     quiet: Vec<oneshot::Sender<()>>,
     listing: Option<Listing>,
-    /// The cut for the disk that is under way.
+    /// The checkpoint in progress.
     cutting: Option<Box<Job>>,
-    /// The servers that the part wants to put to rest in this tick.
+    /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
     sizes: Sizes,
     round: Round,
 }
 
-/// What a round collects until its end. The next round reuses the memory.
+/// The buffers of one round of the event loop. The next round reuses their memory.
 #[derive(Default)]
 struct Round {
     items: Vec<ToPart>,
-    /// The calls that the part got. They count as queued until the end of the round: then the part's own count has them.
+    /// The calls passed to the shard. They count as queued until the end of the round, when the
+    /// shard's own count includes them.
     seen: Vec<Queued>,
-    /// How many bytes of outcomes the part got.
+    /// How many bytes of outcomes were passed to the shard.
     outcomes: usize,
     answers: Vec<(u64, Answer)>,
     casts: Vec<Cast>,
@@ -87,7 +91,8 @@ struct Round {
 }
 
 impl Driver {
-    /// Creates the driver of a part that begins in `view`. `supervisor` is the part's actor.
+    /// Creates the driver of a shard that starts in `view`. `supervisor` is the shard's ractor
+    /// actor.
     pub(super) fn new(
         shared: Arc<Shared>,
         handle: Arc<PartHandle>,
@@ -112,14 +117,14 @@ impl Driver {
         }
     }
 
-    /// Whether the part has work to do even if its inbox is empty.
+    /// Whether the shard has work to do even if its inbox is empty.
     pub(super) fn has_background_work(&self) -> bool {
         self.part.next_deadline() == Deadline::Now
             || self.listing.is_some()
             || self.cutting.is_some()
     }
 
-    /// Does a little of the background work.
+    /// Does a small step of each background job: repair, listing and checkpoint.
     pub(super) fn work_in_background(&mut self) {
         if self.part.next_deadline() == Deadline::Now {
             self.step(Input::Heal);
@@ -138,12 +143,12 @@ impl Driver {
         (0..ROUNDS_MAX).any(|_| !self.round()) && !self.has_background_work()
     }
 
-    /// Takes the servers whose queues a task must run now.
+    /// Takes the actors whose queues a task must run now.
     pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
         self.servers.take_runnable()
     }
 
-    /// A ractor actor has ended. If it stood for a server, the server has ended too.
+    /// Handles the exit of a ractor actor. If it represented an actor, that actor has ended too.
     pub(super) fn actor_ended(&mut self, actor: ActorId, abnormal: bool) {
         if let Some(server) = self.servers.actor_ended(actor) {
             self.ended(&server, abnormal);
@@ -155,8 +160,8 @@ impl Driver {
     pub(super) fn round(&mut self) -> bool {
         let mut items = take(&mut self.round.items);
         let any = self.handle.inbox.take(&mut items);
-        // One look at the lease is enough for the round: every client that the round answers is waiting now, so an answer that
-        // is correct now is correct for that client.
+        // One lease check per round is enough. Every client that the round answers is already
+        // waiting, so an answer that is correct now is linearizable for that client.
         self.lease = self.lease_in(self.part.engine().view());
         let mut ticked = false;
         let mut rest = items.drain(..);
@@ -164,7 +169,7 @@ impl Driver {
             let near = rest.as_slice().iter().take(PREFETCHED);
             self.part.engine().prefetch(near.filter_map(key_of));
             for item in rest.by_ref().take(PREFETCHED) {
-                // After a stall, several ticks may wait. The round handles only one of them.
+                // After a stall, several ticks may be queued. The round coalesces them into one.
                 if matches!(item, ToPart::Tick) && std::mem::replace(&mut ticked, true) {
                     continue;
                 }
@@ -187,7 +192,7 @@ impl Driver {
         Leased::of(view, self.handle.lease.is_valid_in(view))
     }
 
-    /// Whether the part has nothing left to do: no server has a call, and no client waits.
+    /// Whether the shard has drained: no actor has a call, and no client is waiting.
     fn is_quiet(&self) -> bool {
         !self.handle.load.has_queued_calls() && self.round.casts.is_empty() && self.part.is_quiet()
     }
@@ -333,7 +338,8 @@ impl Driver {
         });
     }
 
-    /// Passes on the outcome of a request. `direct`: the client and its request, if it called the server past the part.
+    /// Passes the outcome of a request to the shard. `direct` holds the reply sender and the
+    /// request if the client called the actor directly, bypassing the shard.
     fn ran(&mut self, server: &Instance, ran: Ran, direct: Option<(Port, Request)>) {
         self.round.outcomes += ran.weight();
         let (key, gen_) = server.name();
@@ -350,7 +356,7 @@ impl Driver {
                 direct,
             });
         } else if let Some((port, request)) = direct {
-            // The outcome does not count, and the successor of the server gets the call.
+            // The outcome is discarded, and the actor's next activation gets the call.
             self.call(port, key, request);
         }
     }
@@ -419,7 +425,7 @@ impl Driver {
         }
     }
 
-    /// Handles the end of a server. The restart policy of its type decides when it starts again.
+    /// Handles the exit of an actor. The restart policy of its type decides when it starts again.
     fn ended(&mut self, server: &Arc<Instance>, abnormal: bool) {
         let (key, gen_) = server.name();
         if let Some(server) = self.servers.get(&key, gen_) {
@@ -447,7 +453,7 @@ impl Driver {
         }
     }
 
-    /// Gives the part one input, and carries out the effects.
+    /// Gives the shard one input, and executes the effects.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn step(&mut self, input: Input) {
         self.part.handle(self.lease, input);
@@ -460,7 +466,7 @@ impl Driver {
         }
     }
 
-    /// Carries out one effect. Whoever waits at a port may have given up, so an answer may go nowhere.
+    /// Executes one effect. A client may have given up, so sending an answer may fail.
     fn effect(&mut self, effect: Effect) {
         let (shared, part) = (&self.shared, self.handle.index);
         match effect {
@@ -550,7 +556,7 @@ impl Driver {
     }
 }
 
-/// The share that one part has of its node's limits.
+/// One shard's share of its node's limits.
 fn settings(shared: &Shared, handle: &PartHandle) -> Settings {
     let config = &shared.config;
     Settings {
@@ -567,7 +573,7 @@ fn settings(shared: &Shared, handle: &PartHandle) -> Settings {
     }
 }
 
-/// The key of an item of a frequent kind, so that the round can prefetch it.
+/// The key of a frequent kind of item, so that the round can prefetch it.
 fn key_of(item: &ToPart) -> Option<KeyRef<'_>> {
     match item {
         ToPart::Call { key, .. } => Some(key.borrowed()),

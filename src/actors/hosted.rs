@@ -1,4 +1,5 @@
-//! A registered server type: whatever its state and calls are, the node can start servers of it.
+//! A registered actor type, type-erased so that the node can start its actors without knowing their
+//! state and call types.
 
 use std::sync::Arc;
 
@@ -18,39 +19,39 @@ use super::server_slot::ServerSlot;
 const SHARED_BYTES: usize = 700;
 const RACTOR_BYTES: usize = 10 * 1024;
 
-/// A server type.
+/// An actor type.
 pub(crate) trait ServerType: Send + Sync {
     /// Its name.
     fn name(&self) -> &'static str;
-    /// When its servers are restarted.
+    /// The restart policy of its actors.
     fn restart(&self) -> Restart;
-    /// Whether nodes may write its servers to their disks.
+    /// Whether nodes may persist its actors.
     fn is_on_disk(&self) -> bool;
     /// The memory of each active actor of this type, without its state.
     fn active_bytes(&self) -> usize;
 
-    /// Starts a server.
+    /// Starts an actor.
     fn start(&self, start: Start) -> Arc<dyn Resident>;
 }
 
-/// The arguments for the start of a server.
+/// The arguments for starting an actor.
 pub(crate) struct Start {
     pub(crate) instance: Arc<Instance>,
     pub(crate) part: Arc<PartHandle>,
-    /// The encoded backup of the server; empty for a new one.
+    /// The serialized backup of the actor; empty for a new one.
     pub(crate) data: Blob,
     /// The version of `data`.
     pub(crate) ver: u64,
-    /// The actor of the part.
+    /// The shard's ractor actor.
     pub(crate) supervisor: ActorCell,
 }
 
 /// A registered [`GenServer`].
 pub(crate) struct Hosted<G: GenServer> {
     hosting: Arc<Hosting<G>>,
-    /// Read once, at the registration, so that the supervisor does not run user code.
+    /// Read once, at registration, so that the supervisor does not run user code.
     restart: Restart,
-    /// Whether its servers have no ractor actors of their own.
+    /// Whether its actors have no ractor actors of their own.
     is_shared: bool,
 }
 

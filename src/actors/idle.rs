@@ -1,44 +1,47 @@
-//! Finds the servers that have had no call for long. A server's last use is one number, written when the server has handled a
-//! request. A wheel of buckets finds the servers whose idle time is over, without looking at the others: each server is looked
-//! at once per idle time, however often it is used.
+//! Idle timeouts for passivation, on a timing wheel. An actor's last use is a single number,
+//! written after each request. The wheel finds the actors whose idle timeout has expired without
+//! visiting the others. Each actor is checked once per timeout period, however often it is used.
 //!
 //! ```text
-//!   started, or used since ──▶ the bucket of (last use + idle time)
-//!                                  │ its time has come
+//!   started, or used since ──▶ the bucket of (last use + idle timeout)
+//!                                  │ the bucket is due
 //!                                  ▼
-//!                   used since? ──▶ a later bucket        not used: to rest
+//!                   used since? ──▶ a later bucket        not used: passivate
 //! ```
-//! The wheel holds keys, each at most once. A server that has ended leaves only its key there, which its successor takes over.
+//! The wheel holds each key at most once. An actor that has ended leaves its key there, and its
+//! next activation takes the entry over.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use crate::protocol::types::Key;
 
-/// How many buckets the idle time is divided into. A server goes to rest at most one bucket later than it could.
+/// The resolution of the timing wheel: buckets per idle timeout. An actor is passivated at most one
+/// bucket late.
 const BUCKETS: u32 = 64;
 
-/// The most servers that are looked at in one go. Many servers may have started together, and must not stop the part.
+/// The most actors that are checked in one batch. Many may have started together, and must not
+/// stall the shard.
 const DUE_MAX: usize = 1_000;
 
-/// A reading of a wheel's clock: how many buckets have gone by.
+/// A time on the wheel's clock: the number of buckets that have elapsed.
 pub(crate) type Turn = u64;
 
-/// The wheel.
+/// The timing wheel.
 pub(super) struct Idle {
     start: Instant,
-    /// How long a bucket is.
+    /// The duration of a bucket.
     step: Duration,
     now: Turn,
-    /// The first bucket is that of the turn `reached`.
+    /// The first bucket is the one for the time `reached`.
     buckets: VecDeque<VecDeque<Key>>,
     reached: Turn,
-    /// Keys in the buckets that have no server now.
+    /// Keys in the buckets that have no running actor.
     ended: HashSet<Key>,
 }
 
 impl Idle {
-    /// A wheel for an idle time. With zero, no server is ever idle for too long.
+    /// Creates a wheel for an idle timeout. Zero disables the timeout.
     pub(super) fn new(idle: Duration, start: Instant) -> Self {
         let idle = if idle.is_zero() { Duration::MAX } else { idle };
         let step = (idle / BUCKETS).max(Duration::from_millis(1));
@@ -57,30 +60,31 @@ impl Idle {
         self.now
     }
 
-    /// Notes that a server has started: its key becomes due when its idle time is over.
+    /// Records that an actor has started. Its key becomes due after the idle timeout.
     pub(super) fn started(&mut self, key: &Key) {
         if !self.ended.remove(key) {
             self.watch(key.clone(), self.now);
         }
     }
 
-    /// Notes that a server has ended. Its key stays in the wheel: the part may still own the server's state.
+    /// Records that an actor has ended. Its key stays in the wheel, because the shard may still own
+    /// the actor's state.
     pub(super) fn ended(&mut self, key: &Key) {
         self.ended.insert(key.clone());
     }
 
-    /// Notes that the server of a due key rests, so that the key is not looked at again.
+    /// Records that the actor of a due key is passivated, so that the key is not checked again.
     pub(super) fn rests(&mut self, key: &Key) {
         self.ended.remove(key);
     }
 
-    /// Forgets all keys: there are no servers any more.
+    /// Forgets all keys, after all actors have ended.
     pub(super) fn clear(&mut self) {
         self.buckets.clear();
         self.ended.clear();
     }
 
-    /// Puts a due key back into the wheel, for when its server's idle time is over, counted from `used`.
+    /// Puts a due key back into the wheel, due one idle timeout after `used`.
     pub(super) fn watch(&mut self, key: Key, used: Turn) {
         // One more, since the bucket of `used` has begun already.
         let due = used + Turn::from(BUCKETS) + 1;
@@ -93,8 +97,9 @@ impl Idle {
         self.buckets[at].push_back(key);
     }
 
-    /// Puts back a key whose server could not go to rest. It is due again after an eighth of the idle time. If it was looked at
-    /// `early`, it is due after the whole idle time: other servers go to rest first.
+    /// Puts back a key whose actor could not be passivated. It is due again after an eighth of the
+    /// idle timeout. If it was taken `early`, it is due after the whole timeout, so that other
+    /// actors are passivated first.
     pub(super) fn retry(&mut self, key: Key, early: bool) {
         let waited = if early { 0 } else { BUCKETS - BUCKETS / 8 };
         self.watch(key, self.now.saturating_sub(Turn::from(waited)));
@@ -138,7 +143,7 @@ impl Idle {
         keys
     }
 
-    /// Whether a server that was last used at `used` has been idle for the whole idle time.
+    /// Whether the idle timeout has expired for an actor that was last used at `used`.
     pub(super) fn is_over(&self, used: Turn) -> bool {
         self.now > used + Turn::from(BUCKETS)
     }

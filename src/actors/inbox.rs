@@ -1,5 +1,5 @@
-//! The inbox of an actor: many senders, and one wake-up for a whole batch of items. An actor's own mailbox costs an allocation and
-//! a wake-up for each message.
+//! The inbox of a ractor actor: many senders, and one coalesced wake-up per batch of items. A
+//! ractor mailbox would cost an allocation and a wake-up for each message.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -8,7 +8,8 @@ use ractor::ActorRef;
 
 use super::batch::Batch;
 
-/// Makes a type the message of an actor that other nodes cannot reach. Without ractor's feature `cluster`, every type is one.
+/// Declares a type as a ractor message that is never sent to other nodes. Without ractor's feature
+/// `cluster`, every type already is one.
 macro_rules! local_message {
     ($message:ty) => {
         #[cfg(feature = "ractor_cluster")]
@@ -17,13 +18,13 @@ macro_rules! local_message {
 }
 pub(super) use local_message;
 
-/// Tells an actor that its inbox is not empty.
+/// Notifies a ractor actor that its inbox is not empty.
 #[derive(Debug)]
 pub(crate) struct Wake;
 
 local_message!(Wake);
 
-/// The inbox of one actor.
+/// The inbox of one ractor actor.
 pub(crate) struct Inbox<T> {
     items: Batch<T>,
     actor: OnceLock<ActorRef<Wake>>,
@@ -37,7 +38,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Sets the actor, and wakes it if items were pushed before.
+    /// Sets the ractor actor, and wakes it if items were pushed before.
     pub(crate) fn bind(&self, actor: ActorRef<Wake>) {
         let _ = self.actor.set(actor);
         // Usually the inbox is still empty, and no wake-up is needed.
@@ -46,14 +47,14 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// The actor, once it is bound.
+    /// The ractor actor, once it is bound.
     pub(crate) fn actor(&self) -> Option<&ActorRef<Wake>> {
         self.actor.get()
     }
 
-    /// Adds an item, and wakes the actor. The inbox has no limit of its own, but its senders have: only so many clients may
-    /// wait, a link is not read while too many of its bytes are unhandled, and servers handle no more calls while too many
-    /// outcomes wait.
+    /// Adds an item, and wakes the ractor actor. The inbox itself is unbounded, but backpressure
+    /// limits its senders: only so many clients may wait, a link is not read while too many of its
+    /// bytes are unhandled, and actors handle no more calls while too many outcomes are queued.
     pub(crate) fn push(&self, item: T) {
         self.put(item);
         self.wake();
@@ -65,15 +66,15 @@ impl<T> Inbox<T> {
         self.items.put(item)
     }
 
-    /// Wakes the actor, unless a thread is taking the items already.
+    /// Wakes the ractor actor, unless a thread is already taking the items.
     pub(crate) fn wake(&self) {
         if self.claim() {
             self.hand_over();
         }
     }
 
-    /// Closes the inbox, and returns the items that were not taken. When an item is dropped, the client that waits for its
-    /// answer hears of it.
+    /// Closes the inbox, and returns the items that were not taken. Dropping an item notifies the
+    /// client that waits for its answer.
     pub(crate) fn close(&self) -> Vec<T> {
         self.items.close()
     }
@@ -83,22 +84,23 @@ impl<T> Inbox<T> {
         self.items.is_closed()
     }
 
-    /// Claims the inbox for the caller, unless the actor is at work or about to be. The claim lasts until [`take`](Self::take)
-    /// has found nothing, or the caller [hands over](Self::hand_over) to the actor.
+    /// Claims the inbox for the caller, unless the ractor actor is running or about to run. The
+    /// claim lasts until [`take`](Self::take) finds nothing, or the caller [hands
+    /// over](Self::hand_over) to the ractor actor.
     pub(crate) fn claim(&self) -> bool {
         self.actor.get().is_some() && self.items.claim()
     }
 
-    /// Wakes the actor, which goes on in place of the thread that has claimed the inbox.
+    /// Wakes the ractor actor, which takes over from the thread that has claimed the inbox.
     pub(crate) fn hand_over(&self) {
         if let Some(actor) = self.actor.get() {
-            // This fails only when the actor has ended, and then nobody is left to read.
+            // This fails only if the ractor actor has ended, and then no reader is left.
             let _ = actor.cast(Wake);
         }
     }
 
-    /// Moves all items, in order, into `items`, which must be empty. Returns false if there were none; then the next push wakes
-    /// the actor again.
+    /// Moves all items, in order, into `items`, which must be empty. Returns false if there were
+    /// none; the next push then wakes the ractor actor again.
     pub(crate) fn take(&self, items: &mut Vec<T>) -> bool {
         self.items.take(items)
     }

@@ -1,5 +1,5 @@
-//! One life of a server on this node, from its start to its crash, its rest or its move: the data that the server, its part and
-//! its clients share.
+//! One activation of an actor on this node, from its start until it crashes, is passivated or
+//! moves. This is the data that the actor, its shard and its clients share.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -12,29 +12,31 @@ use crate::sync::lock;
 use super::idle::Turn;
 use super::lease::Lease;
 
-/// One life of a server on this node. Once it has ended, the part discards the outcomes of its calls.
+/// One activation of an actor on this node. Once it has ended, the shard discards the outcomes of
+/// its calls.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) key: Key,
     /// The owner's generation.
     pub(crate) gen_: Epoch,
-    /// When the server was started, or handled a call last.
+    /// When the actor was started or last handled a call.
     used: AtomicU64,
     /// The version that all keepers have, and the view in which they are the keepers.
     backed_up: Mutex<Option<(ClusterId, Epoch, u64)>>,
     has_ended: AtomicBool,
     is_unfit: AtomicBool,
-    /// Whether the clients of this node may call the actor directly.
+    /// Whether local clients may call the actor directly.
     is_open: AtomicBool,
     /// Whether a write may need room for a whole copy on a keeper.
     lacks_copy: AtomicBool,
-    /// Whether the actor drops its decoded state after each call, since the active actors took too much memory when it started.
+    /// Whether the actor drops its deserialized state after each call, because the active actors
+    /// took too much memory when it started.
     is_frugal: AtomicBool,
-    /// How many outcomes and casts of direct calls are in the inbox of the shard.
+    /// How many outcomes and casts of direct calls are still in the shard's inbox.
     unseen: AtomicU32,
     /// The size of the serialized state.
     bytes: AtomicU32,
-    /// The [`Callers`]. Only the task that has the actor writes them.
+    /// The [`Callers`]. Only the task that holds the actor writes them.
     callers: AtomicU64,
     /// Only the driver uses this.
     pub(super) traffic: Mutex<Traffic>,
@@ -44,7 +46,7 @@ pub(crate) struct Instance {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Traffic {
     pub(super) history: History,
-    /// Whether the actor is counted among the busy ones.
+    /// Whether the actor counts as busy for rebalancing: it was called repeatedly and recently.
     is_busy: bool,
 }
 
@@ -69,7 +71,7 @@ impl Traffic {
 }
 
 impl Instance {
-    /// An instance that starts now.
+    /// An activation that starts now.
     pub(crate) fn new(key: Key, gen_: Epoch, now: Turn) -> Self {
         Self {
             key,
@@ -88,25 +90,26 @@ impl Instance {
         }
     }
 
-    /// The key and the generation, by which the part knows the server.
+    /// The key and the generation, by which the shard identifies the actor.
     pub(super) fn name(&self) -> (Key, Epoch) {
         (self.key.clone(), self.gen_)
     }
 
-    /// Notes that the server is used now.
+    /// Records that the actor is used now.
     pub(super) fn set_used(&self, now: Turn) {
-        // Usually the value is set already, and a write would take the cache line from the part's thread.
+        // Usually the value is already set, and a write would take the cache line from the shard's
+        // thread.
         if self.used() != now {
             self.used.store(now, Relaxed);
         }
     }
 
-    /// When the server was used last.
+    /// When the actor was last used.
     pub(super) fn used(&self) -> Turn {
         self.used.load(Relaxed)
     }
 
-    /// Counts a call of the handler. That of a timer has no caller.
+    /// Counts a call of the handler. A timer's call has no caller.
     pub(super) fn note_call(&self, caller: Option<Caller>) {
         self.callers
             .store(self.callers().after(caller).into(), Relaxed);
@@ -116,8 +119,9 @@ impl Instance {
         self.callers.load(Relaxed).into()
     }
 
-    /// Opens the actor to direct calls, or closes it. Returns whether it was open. A client looks only after it has taken the actor, and
-    /// the driver asks whether the actor is busy only after it has closed it. The lock of the actor orders the two.
+    /// Opens the actor to direct calls, or closes it. Returns whether it was open. A client checks
+    /// the flag only after it has taken the actor, and the driver checks for pending work only
+    /// after it has cleared the flag. The actor's lock orders the two.
     pub(super) fn set_open(&self, is_open: bool) -> bool {
         self.is_open.swap(is_open, Relaxed)
     }
@@ -131,7 +135,7 @@ impl Instance {
         self.unseen.fetch_add(1, Relaxed);
     }
 
-    /// Notes that the driver has taken such an item.
+    /// Records that the driver has taken such an item.
     pub(super) fn note_seen(&self) {
         self.unseen.fetch_sub(1, Relaxed);
     }
@@ -166,36 +170,38 @@ impl Instance {
         self.is_frugal.store(is_frugal, Relaxed);
     }
 
-    /// Notes that the server could not come up. Must be called before the server ends for this reason.
+    /// Records that the actor failed to start. Must be called before the actor ends for this
+    /// reason.
     pub(super) fn set_unfit(&self) {
         self.is_unfit.store(true, Relaxed);
     }
 
-    /// Whether the server ended because it could not come up.
+    /// Whether the actor ended because it failed to start.
     pub(super) fn is_unfit(&self) -> bool {
         self.is_unfit.load(Relaxed)
     }
 
-    /// Ends the instance: the server answers no reads by itself from now on. The part does this before another node can learn
-    /// that it may own the server.
+    /// Ends the activation. From now on the actor answers no reads by itself. The shard does this
+    /// before another node can learn that it may own the actor.
     pub(super) fn end(&self) {
         self.has_ended.store(true, Relaxed);
         *lock(&self.backed_up) = None;
     }
 
-    /// Whether the part has ended the instance. Only the part's driver asks.
+    /// Whether the shard has ended the activation. Only the shard's driver calls this.
     pub(super) fn has_ended(&self) -> bool {
         self.has_ended.load(Relaxed)
     }
 
-    /// Notes that all keepers of this view have this version.
+    /// Records that all keepers of this view have this version.
     pub(super) fn set_backed_up(&self, view: &View, ver: u64) {
         *lock(&self.backed_up) = Some((view.cluster, view.epoch, ver));
     }
 
-    /// Whether the server may answer a read of this version by itself: all keepers must have the version, and this node the
-    /// lease of the view in which they are the keepers. Both conditions held at one moment while the client waited, and at that
-    /// moment the answer was correct.
+    /// Whether the actor may answer a read of this version by itself. All keepers must have the
+    /// version, and this node must hold the lease of the view in which they are the keepers. Both
+    /// conditions then held at one moment while the client waited, so the read is linearizable at
+    /// that moment.
     pub(super) fn may_answer(&self, ver: u64, lease: &Lease) -> bool {
         // The lock is released before the lease is read.
         let backed_up = *lock(&self.backed_up);

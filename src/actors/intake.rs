@@ -1,4 +1,4 @@
-//! Passes the network's events to a node's actors.
+//! Routes network events to the inboxes of the shards and the membership.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use super::messages::{ToMembers, ToPart};
 use super::runner::Runner;
 use super::shared::CONTROL_LANE;
 
-/// Passes the network's events to the actors. It does not hold [`Shared`](super::shared::Shared): that holds the network, which
-/// holds this, and so all would stay in memory for ever.
+/// Routes network events to inboxes. It does not hold [`Shared`](super::shared::Shared), which
+/// holds the network, which holds this router. That reference cycle would leak all three.
 pub(crate) struct Intake {
     pub(crate) runners: Vec<Arc<Runner>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
 }
 
 impl Intake {
-    /// Passes on one event.
+    /// Routes one event.
     pub(crate) fn event(&self, event: Event) {
         match event {
             Event::Frame { from, lane, bytes } if lane == CONTROL_LANE => {
@@ -55,7 +55,8 @@ impl Intake {
         }
     }
 
-    /// Puts an item into a part's inbox without waking the part. The [`Event::Due`] that follows does so.
+    /// Puts an item into a shard's inbox without waking the shard. The [`Event::Due`] that follows
+    /// wakes it.
     fn put(&self, lane: usize, item: ToPart) {
         if let Some(runner) = self.runners.get(lane) {
             runner.part().inbox.put(item);

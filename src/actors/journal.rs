@@ -1,5 +1,5 @@
-//! Writes the log lines about the cluster that people read: one line for each event, as this node sees it. These lines alone,
-//! in order, explain an outage. The functions are pure.
+//! The cluster log for operators: one line per membership or availability event, as this node sees
+//! it. These lines alone, in order, explain an outage. The functions are pure.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,27 @@ use crate::protocol::members::Status;
 use crate::protocol::types::{NodeId, NodeName};
 use crate::protocol::view::View;
 
-/// The target of the lines, for filters.
+/// The log target of these lines, for filters.
 pub(crate) const TARGET: &str = "statekeeper::journal";
 
 /// A line of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Line {
-    /// Nobody needs to act.
+    /// No action is needed.
     News(String),
     /// A node was lost, some state may be lost, or this node stopped answering.
     Trouble(String),
 }
 
-/// How a member seems to have ended. If there are two reports, the greater one counts, since it is more exact.
+/// How a member seems to have departed. Of two reports the greater one wins, since it is more
+/// exact.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum End {
     /// Its connection ended.
     Unlinked,
     /// Its guardian saw its process end.
     Died,
-    /// It said farewell, but had not handed over. Its inside may have failed.
+    /// It said farewell without having handed over. It may have failed internally.
     Stopped,
     /// It said farewell after it had handed over.
     Left,
@@ -36,7 +37,7 @@ pub(super) enum End {
 /// The cluster as this node saw it at one moment.
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
-    /// The view, which names the life of each member.
+    /// The view, which has the incarnation of each member.
     pub(super) view: View,
     /// What the node publishes about the cluster.
     pub(super) info: ViewInfo,
@@ -89,12 +90,12 @@ fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
     lines
 }
 
-/// Whether a member that is gone since the view `before` was lost. If not, it has left.
+/// Whether a member that has gone since the view `before` was lost, as opposed to having left.
 pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> bool {
     matches!(farewell(id, before, ends), Line::Trouble(_))
 }
 
-/// How a member left.
+/// The line for a member's departure.
 fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
     let name = &id.name;
     match ends.get(id) {
@@ -110,7 +111,7 @@ fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
     }
 }
 
-/// Whether this node began or ceased to answer requests, and why.
+/// The line for when this node starts or stops answering requests, with the reason.
 fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
     let answers = |info: &ViewInfo| info.status.answers();
     if answers(now) {
@@ -135,7 +136,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
             "it is alone, and a backup needs another one".to_owned()
         }
         Status::Leaving => return Some(Line::News("this node leaves".to_owned())),
-        // Before a node joins again, it logs the reason.
+        // A node logs the reason elsewhere before it rejoins.
         Status::Alone | Status::Joining | Status::Serving | Status::Syncing => return None,
     };
     Some(Line::Trouble(format!("this node answers nobody: {why}")))
@@ -151,7 +152,7 @@ mod tests {
     use super::*;
     use crate::protocol::types::{ClusterId, Epoch, Member};
 
-    /// `a1` is the first life of the node `a`.
+    /// `a1` is the first incarnation of the node `a`.
     fn id(life: &str) -> NodeId {
         let (name, incarnation) = life.split_at(1);
         NodeId {
@@ -232,7 +233,7 @@ mod tests {
         let mut leaving = three.clone();
         leaving.view.leaving = ids("c1");
         check(&leaving, &two, &[], &["c left"]);
-        // A view can replace one life of a node by its next life.
+        // A view can replace one incarnation of a node by the next.
         let again = seen("a1 b1 c2", Status::Serving);
         check(&three, &again, &died, &["! c was lost", "c joined"]);
     }

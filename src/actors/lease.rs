@@ -1,4 +1,5 @@
-//! The lease of a node, as all its actors see it: the view that it belongs to, and when it ends.
+//! The node's lease, shared without locks with all shards and actors: the view that it belongs to,
+//! and when it expires.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -8,11 +9,11 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::protocol::types::{ClusterId, Epoch, Millis};
 use crate::protocol::view::View;
 
-/// The clock that counts while the machine is suspended: the other nodes go on meanwhile, and the lease runs on. The clock of
-/// [`std::time::Instant`] stops.
+/// A monotonic clock that keeps counting while the machine is suspended, because the other nodes
+/// keep running and the lease must expire meanwhile. The clock of [`std::time::Instant`] stops.
 #[cfg(target_os = "linux")]
 const UPTIME: ClockId = ClockId::Boottime;
-/// The same. On a Mac, POSIX's monotonic clock does not stop.
+/// The same. On macOS, the POSIX monotonic clock does not stop.
 #[cfg(not(target_os = "linux"))]
 const UPTIME: ClockId = ClockId::Monotonic;
 
@@ -49,11 +50,12 @@ impl Lease {
         Millis(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Whether this node may answer as a member of exactly this view. A lease of a later view or life does not count: a caller
-    /// that has not installed that view yet may have servers that other nodes own by now.
+    /// Whether this node may answer as a member of exactly this view. A lease of a later view or
+    /// incarnation does not count: a caller that has not installed that view yet may hold actors
+    /// that other nodes now own.
     pub(crate) fn is_valid(&self, cluster: ClusterId, epoch: Epoch) -> bool {
-        // The view is checked before and after, so that the end of the lease that is read in between belongs to this view.
-        // (While `set` changes the view, the end is 0, and no view comes back.)
+        // Check the view before and after, so that the expiry read in between belongs to this view.
+        // (While `set` changes the view, the expiry is 0, and an earlier view never returns.)
         self.is_of(cluster, epoch)
             && self.now().0 < self.until.load(SeqCst)
             && self.is_of(cluster, epoch)
@@ -66,7 +68,7 @@ impl Lease {
 
     pub(crate) fn set(&self, view: &View, until: Millis) {
         if !self.is_of(view.cluster, view.epoch) {
-            // The end is reset first, so that it never counts for the new view.
+            // Reset the expiry first, so that it never applies to the new view.
             self.until.store(0, SeqCst);
             self.cluster.store(view.cluster.0, SeqCst);
             self.epoch.store(view.epoch.0, SeqCst);
@@ -74,7 +76,7 @@ impl Lease {
         self.until.store(until.0, SeqCst);
     }
 
-    /// How long the lease still holds.
+    /// The time until the lease expires.
     pub(crate) fn left(&self) -> Duration {
         Duration::from_millis(self.until.load(SeqCst).saturating_sub(self.now().0))
     }

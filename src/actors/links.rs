@@ -1,17 +1,17 @@
-//! Sends the frames of a part over the links of its node.
+//! Sends the frames of a shard over the links of its node.
 
 use crate::net::{Net, Ties};
 use crate::protocol::part::{Input, Leased, Links, Part};
 use crate::protocol::types::NodeId;
 use crate::wire::Frame;
 
-/// The lane that one part has on each link.
+/// The lane that one shard has on each link.
 struct Lane<'a> {
     net: &'a Net,
     lane: usize,
 }
 
-/// Sends each peer the frames that it may get now. `frame` is the buffer to fill.
+/// Sends each peer the frames that flow control allows now. `frame` is the buffer to fill.
 pub(super) fn send_frames(part: &mut Part, net: &Net, lane: usize, frame: &mut Frame) {
     let cluster = part.engine().view().cluster;
     while let Some((peer, head)) = part.next_frame(&mut Lane { net, lane }, frame) {

@@ -1,5 +1,5 @@
-//! Lists the servers that live in a part. There may be so many that clients would have to wait, so the part looks up a few at a
-//! time, between its rounds.
+//! Lists the actors that a shard owns. There may be so many that one pass would delay clients, so
+//! the shard looks up a small batch at a time, between its rounds.
 
 use tokio::sync::oneshot;
 
@@ -7,13 +7,14 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Engine, PREFETCHED};
 use crate::protocol::types::{Key, Kind, NodeId};
 
-/// How many keys are looked up between two rounds.
+/// The batch size: how many keys are looked up between two rounds.
 const AT_ONCE: usize = 8 * PREFETCHED;
 
-/// A server on this node: key, state, version, keepers.
+/// An actor on this node: key, state, version, keepers.
 pub(crate) type Local = (Key, Blob, u64, Vec<NodeId>);
 
-/// An unfinished list. A server that lives here all the time from the question to the answer is in it exactly once.
+/// A listing in progress. An actor that stays on this node from the request to the answer appears
+/// exactly once.
 pub(super) struct Listing {
     /// The keys that are still to be looked up.
     keys: std::vec::IntoIter<Key>,
@@ -22,7 +23,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Begins a list of the servers of that kind. Collects all their keys at once.
+    /// Begins to list the actors of that type. Collects all their keys at once.
     pub(super) fn begin(engine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
         let keys = engine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
@@ -33,14 +34,15 @@ impl Listing {
         }
     }
 
-    /// Looks up the next keys. Returns None when the list is complete and sent, or when nobody waits for it.
+    /// Looks up the next batch of keys. Returns None when the list is complete and sent, or when
+    /// the client has given up.
     pub(super) fn go_on(mut self, engine: &Engine) -> Option<Self> {
         if self.port.is_closed() {
             return None;
         }
         engine.prefetch(self.keys.as_slice().iter().take(AT_ONCE).map(Key::borrowed));
         for key in self.keys.by_ref().take(AT_ONCE) {
-            // The server may live elsewhere by now.
+            // The actor may have moved by now.
             if let Some((_, ver, data)) = engine.owned_state(&key) {
                 let data = data.clone();
                 let keepers = engine.keepers_of(&key).into_iter().flatten().cloned();
@@ -64,7 +66,7 @@ mod tests {
     use crate::protocol::types::{ClusterId, Epoch, Member};
     use crate::protocol::view::View;
 
-    /// A part of `a@h`, in a cluster with `b@h`, that owns the servers of these names.
+    /// A shard of `a@h`, in a cluster with `b@h`, that owns the actors with these names.
     fn owner_of(names: &[String]) -> Engine {
         let member = |name: &str| Member::new(NodeId::new(name, 1), name);
         let view = View {

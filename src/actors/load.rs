@@ -1,35 +1,37 @@
-//! Counts the clients, calls and outcomes that wait in one part of the key space, and decides whether one more call may wait.
+//! Backpressure for one shard: counts its waiting clients, calls and outcomes, and decides whether
+//! to admit another call.
 //!
 //! ```text
-//!   client ── Waits ──▶ inbox (Queued) ──▶ machine (held) ──▶ server ── room ──▶ inbox (outcomes)
+//!   client (waiting) ──▶ inbox (queued) ──▶ engine (held) ──▶ actor ── room ──▶ inbox (outcomes)
 //! ```
-//! The machine itself limits the bytes that it holds. This file limits the calls and outcomes that wait in front of the
-//! machine.
+//! The engine limits the bytes that it holds itself. This file limits the calls and outcomes that
+//! are queued in front of the engine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 
-/// Outcomes may use `bytes_max / OUTCOMES_SHARE` bytes. Beyond that, servers handle no more calls.
+/// Backpressure on actors: queued outcomes may use `bytes_max / OUTCOMES_SHARE` bytes. Beyond that,
+/// actors handle no more calls.
 const OUTCOMES_SHARE: usize = 4;
 
-/// The counts and limits of one part.
+/// The counters and limits of one shard.
 #[derive(Debug)]
 pub(crate) struct Load {
     bytes_max: usize,
-    /// How many bytes the memory of the node has room for, at most `bytes_max`.
+    /// How many bytes the node's memory has room for, at most `bytes_max`.
     room: AtomicUsize,
     clients_max: usize,
     /// Clients that wait for an answer.
     clients: AtomicUsize,
-    /// Bytes of calls that the machine has not seen yet.
+    /// Bytes of calls that the engine has not seen yet.
     queued: AtomicUsize,
-    /// Bytes that the machine holds.
+    /// Bytes that the engine holds.
     held: AtomicUsize,
-    /// Bytes of states and replies that the machine has not seen yet.
+    /// Bytes of states and replies that the engine has not seen yet.
     outcomes: AtomicUsize,
-    /// Tells servers that outcomes were taken.
+    /// Notifies actors that outcomes were taken.
     taken: Notify,
 }
 
@@ -73,8 +75,9 @@ impl Load {
         self.clients.load(Relaxed)
     }
 
-    /// Whether one more client may wait, with a call of so many bytes. Clients that ask at the same moment may exceed the
-    /// limit, but only by one call for each thread. Outcomes do not count here: [`has_room`](Self::has_room) limits them.
+    /// Whether to admit one more client with a call of this size. Concurrent clients may exceed the
+    /// limit, but only by one call per thread. Outcomes do not count here:
+    /// [`has_room`](Self::has_room) limits them.
     pub(crate) fn admits(&self, bytes: usize) -> bool {
         let waiting = self.queued.load(Relaxed) + self.held.load(Relaxed);
         // One call may always wait, so that a full node serves large calls one by one.
@@ -86,12 +89,12 @@ impl Load {
         waiting.saturating_add(bytes) <= room && self.clients() < self.clients_max
     }
 
-    /// Notes how many bytes the memory of the node has room for.
+    /// Sets how many bytes the node's memory has room for.
     pub(crate) fn set_room(&self, bytes: usize) {
         self.room.store(bytes.min(self.bytes_max), Relaxed);
     }
 
-    /// Whether the bytes or the clients that wait are beyond half of their limit.
+    /// Whether the waiting bytes or clients exceed half of their limit.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes() > self.bytes_max / 2 || self.clients() > self.clients_max / 2
     }
@@ -102,29 +105,29 @@ impl Load {
         Waits(Arc::clone(self))
     }
 
-    /// Counts a call that is on its way to the machine.
+    /// Counts a call that is on its way to the engine.
     pub(crate) fn queue(self: &Arc<Self>, bytes: usize) -> Queued {
         self.queued.fetch_add(bytes, Relaxed);
         let load = Arc::clone(self);
         Queued { load, bytes }
     }
 
-    /// Whether a call is on its way to the machine.
+    /// Whether a call is on its way to the engine.
     pub(crate) fn has_queued_calls(&self) -> bool {
         self.queued.load(Relaxed) > 0
     }
 
-    /// Notes how many bytes the machine holds now.
+    /// Sets how many bytes the engine holds now.
     pub(crate) fn set_held(&self, bytes: usize) {
         self.held.store(bytes, Relaxed);
     }
 
-    /// Whether servers may handle more calls.
+    /// Whether actors may handle more calls.
     pub(crate) fn has_room(&self) -> bool {
         self.outcomes.load(Relaxed) < self.room.load(Relaxed) / OUTCOMES_SHARE
     }
 
-    /// Waits until servers may handle more calls.
+    /// Waits until actors may handle more calls.
     pub(crate) async fn room(&self) {
         while !self.has_room() {
             let taken = self.taken.notified();
@@ -136,12 +139,12 @@ impl Load {
         }
     }
 
-    /// Counts an outcome that is on its way to the machine.
+    /// Counts an outcome that is on its way to the engine.
     pub(crate) fn add_outcome(&self, bytes: usize) {
         self.outcomes.fetch_add(bytes, Relaxed);
     }
 
-    /// Notes that the machine has seen so many bytes of outcomes.
+    /// Records that the engine has seen this many bytes of outcomes.
     pub(crate) fn take_outcomes(&self, bytes: usize) {
         if bytes > 0 {
             self.outcomes.fetch_sub(bytes, Relaxed);

@@ -1,5 +1,5 @@
-//! The actor of the membership. It drives the [`Members`] machine, passes its views to the parts of the key space, and
-//! publishes what the node is doing.
+//! The ractor actor that drives the [`Members`] state machine. It passes views to the shards, and
+//! publishes the node's status.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -33,44 +33,46 @@ use super::shared::Shared;
 use super::terms;
 use super::writer::Order;
 
-/// The actor.
+/// The membership's ractor actor.
 pub(crate) struct MembersActor {
     pub(crate) shared: Arc<Shared>,
-    /// The claim on the node's name, with the node's file. It lasts at least as long as this actor.
+    /// The claim on the node's name, with the node's registry file. It lasts at least as long as
+    /// this ractor actor.
     pub(crate) claim: Arc<Claim>,
 }
 
-/// The actor's state.
+/// The state of the membership's ractor actor.
 pub(crate) struct State {
     machine: Members,
     places: Places,
     desk: Desk,
-    /// When the files of this machine were last read.
+    /// When this machine's registry was last read.
     looked: Option<Millis>,
     effects: Vec<Effect>,
     ports: HashMap<u64, CommandPort>,
-    /// How many commands there were, so that each gets a token of its own.
+    /// Counts the commands so far, so that each gets a unique token.
     tokens: u64,
-    /// The epoch whose barrier the parts are in. `sent` and `complete` have one bit for each part that has come so far.
+    /// The epoch of the current barrier. `sent` and `complete` have one bit for each shard that has
+    /// reached that stage.
     epoch: Epoch,
     sent: u32,
     complete: u32,
-    /// The current status of the node if it has no lease, and since when it has had this status.
+    /// While the node has no lease: its status, and since when it has had this status.
     unleased: Option<(Status, Millis)>,
     /// What the log has reported so far.
     seen: Seen,
-    /// How members that are still in the view seem to have ended.
+    /// How members that are still in the view seem to have departed.
     ends: BTreeMap<NodeId, End>,
-    /// Keeps the log from repeating for whom this node waits.
+    /// Suppresses repeated log lines about whom this node waits for.
     waits: Repeats,
 }
 
-/// All parts of the key space, one bit each.
+/// All shards, one bit each.
 const ALL: u32 = (1 << PARTS) - 1;
 
 impl Drop for MembersActor {
     fn drop(&mut self) {
-        // Drops the queued commands, so that their callers hear that this actor has ended.
+        // Drop the queued commands, so that their callers learn that the membership has ended.
         self.shared.members.close();
     }
 }
@@ -106,8 +108,8 @@ impl Actor for MembersActor {
             ends: BTreeMap::new(),
             waits: Repeats::default(),
         };
-        // The first tick reads which neighbours there are. It comes first, since a node that does not know its neighbours might
-        // found a second cluster beside theirs.
+        // The first tick discovers the neighbours. It must come first, since a node that does not
+        // know its neighbours might bootstrap a second cluster beside theirs.
         self.item(&mut state, ToMembers::Tick);
         self.publish(&mut state);
         self.set_pace(&state);
@@ -137,7 +139,7 @@ impl Actor for MembersActor {
 }
 
 impl MembersActor {
-    /// Says how often the machine needs a tick.
+    /// Publishes the tick interval that the state machine needs.
     fn set_pace(&self, s: &State) {
         let pace = Some(Duration::from_millis(s.machine.pace().0));
         let replace = |old: &mut _| std::mem::replace(old, pace) != pace;
@@ -257,7 +259,7 @@ impl MembersActor {
         }
     }
 
-    /// Carries out the command of an operator. The log has the `news`, unless the command is refused.
+    /// Executes an operator's command. Logs `news`, unless the command is refused.
     fn command(
         &self,
         s: &mut State,
@@ -313,7 +315,8 @@ impl MembersActor {
         self.carry_out(s, effects);
     }
 
-    /// What the machine wants after that input. [`Self::carry_out`] does it.
+    /// Gives the state machine an input, and returns the effects. [`Self::carry_out`] executes
+    /// them.
     fn effects(&self, s: &mut State, input: Input) -> Vec<Effect> {
         let mut effects = std::mem::take(&mut s.effects);
         let now = self.shared.lease.now();
@@ -384,7 +387,7 @@ impl MembersActor {
                     self.shared.bequeath(s.machine.view());
                 }
                 Effect::Answer { token, result } => {
-                    // Publishes first, so that whoever gets the result can see its effect.
+                    // Publish first, so that the receiver of the result can observe its effect.
                     self.publish(s);
                     if let Some(port) = s.ports.remove(&token) {
                         let _ = port.send(result);
@@ -412,14 +415,15 @@ impl MembersActor {
                             "this node is the last of its cluster: what it has ends with it");
                     }
                 }
-                // The machine keeps the loss; `publish` shows and logs it.
+                // The state machine keeps the loss; `publish` shows and logs it.
                 Effect::PossibleLoss { .. } => {}
             }
         }
         s.effects = effects;
     }
 
-    /// Names the stores with records beside which a cluster begins empty. The search reads files, so it has a thread of its own.
+    /// Warns about stores with records that a newly bootstrapped cluster does not use. The search
+    /// reads files, so it runs on a blocking thread.
     fn warn_of_unused_stores(&self) {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
@@ -435,14 +439,15 @@ impl MembersActor {
         });
     }
 
-    /// Gives the disk the note for its last cut.
+    /// Gives the disk writer the manifest for its last checkpoint.
     fn pass_last_note(&self, s: &State) {
         if let (Some(writer), Some(note)) = (self.shared.writer(), s.machine.note()) {
             writer.order(Order::LastNote(Box::new(note.clone())));
         }
     }
 
-    /// Reads the files of this machine while the node needs them, at most once per heartbeat.
+    /// Reads this machine's registry while the node needs it for discovery, at most once per
+    /// heartbeat.
     fn look_around(&self, s: &mut State) {
         let (now, pause) = (
             self.shared.lease.now(),
@@ -455,7 +460,8 @@ impl MembersActor {
         }
     }
 
-    /// Dials a node. If the node is listed, or another one answers, tells the machine who answered.
+    /// Dials a node. If the node is listed, or a different node answers, reports who answered to
+    /// the state machine.
     fn dial(&self, s: &State, name: NodeName, known: &str) {
         let (place, is_listed) = (s.places.find(&name, known), s.places.is_listed(&name));
         if place.addr.is_empty() {
@@ -474,8 +480,9 @@ impl MembersActor {
             };
             match net.seek(&name, &place).await {
                 Ok(peers) => {
-                    // The link of a later life may lead elsewhere, to a process that only has the same name. So it does not prove the
-                    // member dead, but an answer at the listed address does.
+                    // The link to a later incarnation may lead to another process that only has the
+                    // same name. So the link does not prove the member dead, but an answer at the
+                    // listed address does.
                     let is_later = |peer: &Member| {
                         peer.id.name == name && member.as_ref().is_some_and(|old| *old < peer.id)
                     };
@@ -532,8 +539,8 @@ impl MembersActor {
         });
     }
 
-    /// What the node is doing. The node counts as suspended only when it has had no lease for as long as a lease lasts: a
-    /// change of the view takes the lease away for a moment, and requests wait for that long.
+    /// The node's status. The node counts as suspended only after a whole lease duration without a
+    /// lease: a view change revokes the lease briefly, and requests wait meanwhile.
     fn status(&self, s: &mut State) -> Status {
         let now = self.shared.lease.now();
         let status = s.machine.status(now);
@@ -555,9 +562,10 @@ impl MembersActor {
         }
     }
 
-    /// Whether the node refuses requests at once. While the node joins a cluster, requests wait, but only for one suspicion
-    /// time: mostly the node has found its cluster by then, but it may never find one. If the node is alone and has a list of
-    /// others, requests wait that long after its start: the others may be about to start.
+    /// Whether the node fails requests fast. While the node joins a cluster, requests wait, but
+    /// only for one suspicion timeout: by then the node has usually found its cluster, but it may
+    /// never find one. If the node is alone and has a list of peers, requests wait that long after
+    /// its start, because the peers may be about to start.
     fn refuses(&self, s: &State, status: Status) -> bool {
         let config = &self.shared.config;
         let waited = || {
@@ -619,7 +627,8 @@ impl MembersActor {
         s.seen = now;
     }
 
-    /// Notes why this node waits for the folders of others, for all texts that name these nodes.
+    /// Records why this node waits for the stores of other nodes, for all messages that name those
+    /// nodes.
     fn note_waits(&self, s: &State) {
         let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
         for name in &s.seen.info.waiting_for {
@@ -634,7 +643,7 @@ impl MembersActor {
         }
     }
 
-    /// Logs for whom this node waits, once it knows why.
+    /// Logs whom this node waits for, once the reasons are known.
     fn tell_waits(&self, s: &State, now: &ViewInfo) {
         let mut names = now.waiting_for.iter().map(NodeName::as_str);
         if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
@@ -666,8 +675,8 @@ fn why_of(wait: Wait) -> Why {
     }
 }
 
-/// What a file says of a neighbour, without a life that cannot be. The node itself does not believe such a life either, and begins one that
-/// would count as over.
+/// A neighbour's registry entry, with an implausible incarnation reset to 0. The neighbour rejects
+/// such an incarnation too, and starts a lower one that would otherwise count as superseded.
 fn credible(mut neighbour: Neighbour) -> Neighbour {
     let life = &mut neighbour.member.id.incarnation;
     if !is_credible(*life) {
@@ -676,7 +685,7 @@ fn credible(mut neighbour: Neighbour) -> Neighbour {
     neighbour
 }
 
-/// Remembers, for the log, how a member seems to have ended, until the member is out of the view.
+/// Records for the log how a member seems to have departed, until the member is out of the view.
 fn ended(s: &mut State, who: &NodeId, end: End) {
     if s.machine.view().contains(who) {
         let known = s.ends.entry(who.clone()).or_insert(end);
@@ -690,8 +699,8 @@ fn is_refused(effects: &[Effect], token: u64) -> bool {
     effects.iter().any(refuses)
 }
 
-/// Whether these effects end the lease, by a vote or by the end of this life of the node. If so, the caller revokes the lease
-/// before it carries out the first effect.
+/// Whether these effects end the lease, by a vote or by the end of this incarnation. If so, the
+/// caller revokes the lease before it executes the first effect.
 fn ends_lease(effects: &[Effect], now: Millis) -> bool {
     effects.iter().any(|effect| match effect {
         Effect::Lease { until } => *until <= now,
@@ -700,7 +709,7 @@ fn ends_lease(effects: &[Effect], now: Millis) -> bool {
     })
 }
 
-/// The machine's view and state, as the node publishes them.
+/// The state machine's view and status, as the node publishes them.
 pub(crate) fn info_of(machine: &Members, status: Status) -> ViewInfo {
     let names =
         |ids: &[NodeId]| -> Vec<NodeName> { ids.iter().map(|id| id.name.clone()).collect() };

@@ -1,9 +1,10 @@
-//! Measures the memory of a node, and admits the writes of its actors. `protocol/memory.rs` has the rule.
+//! Memory admission control: measures the node's memory, and admits or refuses the writes of its
+//! actors. `protocol/memory.rs` has the rule.
 //!
 //! ```text
-//!   resident size, counts of the shards ── each tick ──▶ Memory ◀── pings of the members
-//!                                                          │──▶ admits or refuses a write
-//!                                                          └──▶ Limits, for each shard
+//!   resident size, shard counters ── each tick ──▶ memory ◀── pings of the members
+//!                                                    │──▶ admits or refuses a write
+//!                                                    └──▶ limits for each shard
 //! ```
 
 use std::sync::Mutex;
@@ -20,17 +21,20 @@ use crate::sync::lock;
 /// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
 const RESERVE_PER_RECORD: u64 = 80;
 
-/// Growth leaves this much more free, so that all copies fit again on as many nodes after such reads.
+/// Extra headroom per record that growing writes must leave free, so that after such reads all
+/// copies still fit on the same number of nodes.
 const WINDOW_PER_RECORD: u64 = 64;
 
-/// So many copies of the largest state may be in buffers at once. They count for at most this percentage of the budget.
+/// This many copies of the largest state may be in buffers at once. They count for at most this
+/// percentage of the budget.
 const BUFFERED_STATES: u64 = 12;
 const BUFFERED_PERCENT_MAX: u64 = 15;
 
-/// A call that waits takes up to so many times its size, once it is decoded and its result is encoded.
+/// A waiting call takes up to this multiple of its size, once it is deserialized and its result is
+/// serialized.
 const WAITING_FACTOR: u64 = 3;
 
-/// So many bytes of calls may always wait in a shard.
+/// This many bytes of calls may always wait in a shard.
 const WAITING_MIN: usize = 256 * 1024;
 
 /// How much memory a node may take.
@@ -40,7 +44,8 @@ pub(crate) struct Budget {
     pub(crate) bytes: Option<u64>,
     /// Whether the cluster keeps room for a failover.
     pub(crate) reserves_for_failover: bool,
-    /// Whether only the node's own counts matter, since other nodes of a test share the process.
+    /// Whether to use only the node's own counters and ignore the resident size, because other
+    /// nodes of a test share the process.
     pub(crate) ignores_process: bool,
 }
 
@@ -51,7 +56,7 @@ pub(super) struct Counts {
     pub(super) active: u64,
     pub(super) waiting: u64,
     pub(super) largest_state: u64,
-    /// This one is a number of records.
+    /// A number of records, not bytes.
     pub(super) records: u64,
 }
 
@@ -61,11 +66,11 @@ pub(super) struct Limits {
     pub(super) room: Room,
     /// The most bytes of active actors.
     pub(super) active: usize,
-    /// The most bytes of calls that wait.
+    /// The most bytes of waiting calls.
     pub(super) waiting: usize,
 }
 
-/// The memory of one node.
+/// The memory accounting of one node.
 #[derive(Default)]
 pub(crate) struct Memory {
     state: Mutex<State>,
@@ -134,7 +139,8 @@ impl Memory {
         lock(&self.state).ledger.hear(from, usage);
     }
 
-    /// Measures the process, and renews the credit of this node and the limits of its shards. `is_syncing`: whether copies are missing.
+    /// Measures the process, and renews this node's credit and the limits of its shards.
+    /// `is_syncing` is whether copies are missing.
     pub(super) fn sample(&self, me: &NodeId, counts: Counts, is_syncing: bool) {
         let state = &mut *lock(&self.state);
         let counted = counts.stored + counts.active;
@@ -189,7 +195,7 @@ impl Memory {
         self.is_degraded.load(Relaxed)
     }
 
-    /// Whether a member is short of memory, or full.
+    /// Whether any member is short of memory, or full.
     pub(super) fn is_tight(&self) -> bool {
         self.is_tight.load(Relaxed)
     }
@@ -199,7 +205,7 @@ impl Memory {
         self.is_exhausted.load(Relaxed)
     }
 
-    /// Takes the credit for a write by which the copies of `key` grow.
+    /// Takes the credit for a write that grows the copies of `key`.
     ///
     /// # Errors
     /// The write must be refused.

@@ -1,4 +1,4 @@
-//! The messages in the inboxes of a node's actors.
+//! The messages in the inboxes of the shards and the membership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,39 +21,39 @@ use super::instance::Instance;
 use super::listing::Local;
 use super::load::Queued;
 
-/// A message to a part of the key space.
+/// A message to a shard.
 pub(crate) enum ToPart {
-    /// A client calls a server.
+    /// A client calls an actor.
     Call {
         port: Port,
         key: Key,
         request: Request,
         queued: Queued,
     },
-    /// A client asks where a server is.
+    /// A client asks where an actor is.
     Locate {
         port: Port,
         key: Key,
         queued: Queued,
     },
-    /// A client lists the keys of a kind whose hashes are `from` or greater.
+    /// A client lists the keys of an actor type whose hashes are `from` or greater.
     List {
         port: Port,
         kind: Kind,
         from: u64,
         selection: Box<Selection>,
     },
-    /// An import is done with a server, which may go to rest now.
+    /// An import has finished with an actor, which may now be passivated.
     Rest(Key),
-    /// A server has handled the oldest call in its queue.
+    /// An actor has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
-    /// A server has answered a call in its queue before its turn.
+    /// An actor has answered a queued call out of order.
     AnsweredEarly {
         server: Arc<Instance>,
         request: Request,
         reply: Blob,
     },
-    /// A server has handled a call that a client of this node made directly, not through the part.
+    /// An actor has handled a call that a local client made directly, bypassing the shard.
     Served {
         server: Arc<Instance>,
         port: Port,
@@ -61,26 +61,27 @@ pub(crate) enum ToPart {
         ran: Ran,
         queued: Queued,
     },
-    /// A handler has cast calls. They leave when all keepers have this version of the server.
+    /// A handler has made casts. They are sent when all keepers have this version of the actor.
     Casts {
         server: Arc<Instance>,
         ver: u64,
         casts: Vec<Cast>,
         queued: Queued,
     },
-    /// A handler waits until all keepers have this version of its server.
+    /// A handler waits until all keepers have this version of its actor.
     AwaitBackup {
         server: Arc<Instance>,
         ver: u64,
         port: oneshot::Sender<()>,
     },
-    /// A server without a ractor actor crashed, or was killed.
+    /// An actor without a ractor actor crashed, or was killed.
     Ended(Arc<Instance>),
-    /// A server's backoff is over.
+    /// An actor's restart backoff has elapsed.
     Restart { key: Key, gen_: Epoch },
-    /// A frame of a peer.
+    /// A frame from a peer.
     Frame { from: NodeId, bytes: Arrival },
-    /// A peer has answered the frames of the other parts: this part may now send it a frame that needs an answer.
+    /// A peer has acknowledged the frames of the other shards. This shard may now send it a frame
+    /// that needs an acknowledgement.
     MayAsk,
     /// The connection to a peer ended, and the frames in flight are lost.
     LinkDown { peer: NodeId },
@@ -91,72 +92,74 @@ pub(crate) enum ToPart {
     /// A view was decided.
     Install {
         view: View,
-        /// The nodes that are not in it because they handed over and left.
+        /// The nodes that are not in the view because they handed over and left.
         left: Vec<NodeId>,
     },
-    /// All parts of the node have completed the barrier of this epoch, so that all copies are in place. The parts get this one
-    /// after the other.
+    /// All shards of the node have completed the barrier of this epoch, so all copies are in place.
+    /// The shards receive this one after the other.
     Calm(Epoch),
-    /// The thread of the disk wants the next records of a cut.
+    /// The disk thread requests the next records of a checkpoint.
     Cut(Box<Job>),
-    /// The next view goes on from the disks, and this is what our disk has for the part.
+    /// The next view is restored from the disks. These are the records that our disk has for the
+    /// shard.
     Restore(Box<Stock>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// Time passed.
     Tick,
-    /// The part accepts no new calls, and reports when none is left.
+    /// The shard stops accepting calls, and reports when it has drained.
     Quiesce(oneshot::Sender<()>),
-    /// The part rings no more timers, and reports when no call is left. It still accepts calls.
+    /// The shard stops firing timers, and reports when no call is left. It still accepts calls.
     Mute(oneshot::Sender<()>),
-    /// The part rejects the calls that have not started, since this node does not serve.
+    /// The shard rejects the calls that have not started, since this node is not serving.
     Refuse,
-    /// Lists the servers of a kind. Only one list is made at a time.
+    /// Lists the actors of a type. Only one listing runs at a time.
     LocalServers {
         kind: Kind,
         port: oneshot::Sender<Vec<Local>>,
     },
-    /// Kills a server. The answer is false if the server does not live here.
+    /// Kills an actor. The answer is false if the actor is not running here.
     Kill {
         key: Key,
         port: oneshot::Sender<bool>,
     },
     /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The shard answers when it has taken the step.
     DropSurplus(oneshot::Sender<()>),
-    /// This life of the node is over: the part forgets everything, and goes on as another node.
+    /// This incarnation of the node has ended. The shard resets all its state, and continues as the
+    /// new incarnation.
     Dissolve { me: NodeId, view: View },
 }
 
-/// The end of an operator's command.
+/// The reply sender of an operator's command.
 pub(crate) type CommandPort = oneshot::Sender<Result<(), Failure>>;
 
 /// A message to the membership.
 pub(crate) enum ToMembers {
     /// Time passed.
     Tick,
-    /// Somebody asks whether this actor answers.
+    /// A liveness check of the membership.
     Respond(oneshot::Sender<()>),
     /// A connection is ready.
     LinkUp(Member),
     /// A connection ended.
     LinkDown { peer: NodeId, refused: bool },
-    /// Nobody listens at the address of a name.
+    /// The connection to a name's address was refused.
     DialRefused { name: NodeName, addr: Arc<str> },
     /// The guardian of another node reports that the node's process has ended.
     Died(NodeId),
-    /// A peer knows a later life of this node's name.
+    /// A peer knows a later incarnation of this node's name.
     Stale { known: u64 },
-    /// An encoded message of a peer.
+    /// A serialized message from a peer.
     Control { from: NodeId, bytes: Arrival },
     /// A node answers at the address of a name.
     Answered { called: NodeName, peer: Member },
-    /// The barrier of one part went on.
+    /// One shard has made progress in the barrier.
     Progress {
         part: usize,
         epoch: Epoch,
         complete: bool,
     },
-    /// A part wants the view after that one, with the same members.
+    /// A shard requests the view after this epoch, with the same members.
     Renew(Epoch),
     /// A message about the disks.
     Disk(ToDisks),
@@ -171,36 +174,37 @@ pub(crate) enum ToMembers {
     AcceptLoss { port: CommandPort },
     /// The operator wants the node to leave, perhaps for good.
     Leave { for_good: bool, port: CommandPort },
-    /// The node stops without having handed over all its data. The membership says farewell to the others, so that they need
-    /// not wait for this node.
+    /// The node is stopping without having handed over all its data. The membership says farewell
+    /// to the others, so that they need not wait for this node.
     Farewell {
         for_good: bool,
         port: oneshot::Sender<()>,
     },
 }
 
-/// A message to the actor that drives the rules of the disks.
+/// A message to the ractor actor that drives the durability protocol.
 pub(crate) enum ToDisks {
     Input(disks::Input),
-    /// The folder was read. None if that has failed.
+    /// The store was read. None if reading failed.
     Loaded(Option<Box<Loaded>>),
-    /// The records do not fit into the memory, for this reason. The node must stop.
+    /// The records do not fit into memory, for this reason. The node must stop.
     TooLarge(String),
-    /// A client has an answer to a call that was made in the epoch `since`, and waits until it is on all disks.
+    /// A client has the answer to a durable call made in the epoch `since`, and waits until it is
+    /// on all disks.
     Sure {
         since: Epoch,
         port: oneshot::Sender<bool>,
     },
 }
 
-/// All that a folder has.
+/// Everything that was read from a store.
 pub(crate) struct Loaded {
     pub(super) contents: Contents,
-    /// The records of each part.
+    /// The records of each shard.
     pub(super) stocks: Vec<Stock>,
-    /// The records of the previous stores, for each part.
+    /// The records of the previous stores, for each shard.
     pub(super) previous: Vec<Stock>,
-    /// How many servers of each type `stocks` have.
+    /// How many actors of each type are in `stocks`.
     pub(super) servers: BTreeMap<Kind, u64>,
 }
 

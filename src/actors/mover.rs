@@ -1,4 +1,5 @@
-//! Looks at the active actors of one shard in turn, and picks those that move. A token bucket bounds the rate.
+//! Rebalancing in one shard: scans the active actors round-robin, and picks those to move. A token
+//! bucket limits the rate.
 
 use std::sync::Arc;
 
@@ -10,13 +11,14 @@ use super::instance::Instance;
 use super::servers::Servers;
 use super::shared::Shared;
 
-/// In so many ticks the scan passes all actors.
+/// The scan covers all actors in this many ticks.
 const SCAN_TICKS: usize = 50;
 
-/// How many places a tick looks at while an operator waits.
+/// How many table buckets a tick scans while an operator is waiting.
 const URGENT_PLACES: usize = 2_048;
 
-/// How many bytes of states a shard moves in a tick, and what a small one counts. So a node moves 1,600 actors or 26 MB a second.
+/// The rate limit of moves: how many bytes of state a shard moves per tick, and the minimum charge
+/// for a small state. So a node moves 1,600 actors or 26 MB a second.
 const TICK_BYTES: usize = 640 * 1024;
 const MOVE_BYTES_MIN: usize = 16 * 1024;
 
@@ -24,9 +26,9 @@ const MOVE_BYTES_MIN: usize = 16 * 1024;
 #[derive(Default)]
 pub(super) struct Mover {
     next: usize,
-    /// The bytes that the next ticks have yet to pay for.
+    /// The token bucket's debt: bytes that the next ticks must pay for.
     debt: usize,
-    /// How often the scan has passed all actors. One that had to leave an actor behind does not count.
+    /// How many scans have covered all actors. A scan that had to skip an actor does not count.
     pub(super) scans: u64,
     has_skipped: bool,
     /// How many actors have moved.
@@ -36,7 +38,7 @@ pub(super) struct Mover {
 }
 
 impl Mover {
-    /// Looks at the next actors. Returns those that should move, each with its target.
+    /// Scans the next actors. Returns those that should move, each with its target.
     pub(super) fn tick(
         &mut self,
         shared: &Shared,

@@ -1,8 +1,8 @@
-//! A part of the key space, as its clients and servers see it. Calls enter here.
+//! The handle of a shard, shared by its clients and actors. Calls enter here.
 //!
 //! ```text
-//!   client ──▶ server, if it lives here and is idle ──▶ inbox ──▶ driver ──▶ keepers ──▶ driver ──▶ client
-//!      │          └─ a read of a backed-up state ──────────────────────────────────────────────────────┘
+//!   client ──▶ actor, if local and idle ──▶ inbox ──▶ driver ──▶ keepers ──▶ driver ──▶ client
+//!      │          └─ a read of a replicated state ────────────────────────────────────────┘
 //!      └─────▶ inbox, otherwise
 //! ```
 
@@ -34,19 +34,19 @@ use super::memory::Memory;
 use super::messages::ToPart;
 use super::residents::Residents;
 
-/// The number of the part of the key space that a key belongs to.
+/// The index of the shard that a key belongs to.
 pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
-    // This uses the high bits, since the low bits place the keys in the tables of a part.
+    // Use the high bits, since the low bits index the hash tables within a shard.
     (key.hash() >> 32) as usize % PARTS
 }
 
-/// A node, as its servers see it.
+/// The node, as its actors see it.
 pub(crate) struct ThisNode {
     /// Its name, for reports.
     pub(crate) name: NodeName,
-    /// The way to other servers.
+    /// The transport for calls to other actors.
     pub(crate) calls: Arc<dyn Calls>,
-    /// Where crashes leave files; none if they leave none.
+    /// The directory for crash files. None if they are disabled.
     pub(crate) crashes: Option<PathBuf>,
     /// The release of the application.
     pub(crate) release: String,
@@ -78,42 +78,43 @@ pub(crate) struct ActorCounts {
     pub(super) scans: u64,
 }
 
-/// What clients can cause as often as they like, and the log has at most once a second.
+/// Rate limits for log lines that clients can trigger at will. Each is logged at most once a
+/// second.
 #[derive(Default)]
 pub(crate) struct Throttles {
     /// Calls that panicked.
     pub(crate) crashes: Throttle,
-    /// Files with which a panic can happen again.
+    /// Crash files, with which a panic can be replayed.
     pub(super) files: Throttle,
-    /// Calls that failed, and that nobody waits for.
+    /// Casts that failed.
     pub(super) casts: Throttle,
-    /// Actors and writes for which there is no room.
+    /// New actors and writes that were refused for lack of room.
     refused: Throttle,
 }
 
-/// What clients, servers and the driver of one part share.
+/// The state that the clients, actors and driver of one shard share.
 pub(crate) struct PartHandle {
-    /// The number of the part, from 0 to [`PARTS`] - 1.
+    /// The index of the shard, from 0 to [`PARTS`] - 1.
     pub(crate) index: usize,
     pub(crate) this_node: Arc<ThisNode>,
     pub(crate) inbox: Inbox<ToPart>,
     pub(crate) load: Arc<Load>,
     pub(crate) residents: Residents,
     pub(crate) lease: Arc<Lease>,
-    /// The time of the clock by which servers become idle, as of the last tick.
+    /// The time of the idle timing wheel, as of the last tick.
     pub(crate) turn: AtomicU64,
-    /// What the part has, as of the last tick.
+    /// The shard's record counts, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
     pub(super) actors: Mutex<ActorCounts>,
     /// The memory of its slots and of its active actors, as of the last round. These counts must not lag behind the resident size.
     pub(super) stored_bytes: AtomicUsize,
     pub(super) active_bytes: AtomicUsize,
-    /// The runtime in which handlers that wait go on.
+    /// The runtime on which suspended handlers resume.
     pub(super) runtime: Handle,
 }
 
 impl PartHandle {
-    /// A part of a node that runs in the current runtime.
+    /// Creates the handle of a shard that runs on the current runtime.
     pub(crate) fn new(
         index: usize,
         this_node: Arc<ThisNode>,
@@ -136,8 +137,9 @@ impl PartHandle {
         }
     }
 
-    /// Calls a server. If it lives here and is idle, it handles the call now, in the client's task: no other task
-    /// has to be woken. Otherwise the call goes into the inbox of the part.
+    /// Calls an actor. Fast path: if the actor is local and idle, it handles the call now, in the
+    /// client's task, so no other task has to be woken. Otherwise the call goes into the shard's
+    /// inbox.
     pub(crate) fn call(
         &self,
         key: KeyRef<'_>,
@@ -148,16 +150,17 @@ impl PartHandle {
         if !self.load.admits(bytes) {
             return Err(Refused::Overloaded);
         }
-        // The call is counted before the server is looked up: when the node leaves, the part first closes the servers to
-        // clients, and then waits for all calls that are counted.
+        // Count the call before looking up the actor. When the node leaves, the shard first closes
+        // the actors to direct calls, and then waits for all counted calls.
         let queued = self.load.queue(bytes);
-        // A handler that calls another server must not grow the stack.
+        // A handler that calls another actor must not grow the stack.
         let may_run = self.load.has_room() && !contain::is_inside();
-        // The part itself notes who waits for changes.
+        // Only the shard can register a watcher.
         let may_run = may_run && requests::watcher(&request).is_none();
         // Only the shard knows whether a keeper lacks its copy.
         let may_run = may_run && !self.this_node.memory.is_degraded();
-        // A client can cast from a thread without a runtime. A handler needs one. Every task has one, which is faster to see.
+        // A client can cast from a thread without a runtime, but a handler needs one. Every task
+        // has a runtime, and checking for a task is faster.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());
         let server = may_run.then(|| self.residents.get_open(key)).flatten();
         let (request, queued) = match server {
@@ -177,7 +180,7 @@ impl PartHandle {
         Ok(Reply::Later(wait))
     }
 
-    /// Asks where a server is.
+    /// Locates an actor.
     pub(crate) fn locate(
         &self,
         key: KeyRef<'_>,
@@ -194,7 +197,7 @@ impl PartHandle {
         Ok(wait)
     }
 
-    /// Lists the keys of a kind whose hashes are `from` or greater, a range of them.
+    /// Lists one page of the keys of an actor type, starting at the hash `from`.
     pub(crate) fn keys(
         &self,
         kind: Kind,
@@ -215,7 +218,7 @@ impl PartHandle {
         Ok(wait)
     }
 
-    /// The current time of the clock by which servers become idle.
+    /// The current time of the idle timing wheel.
     pub(super) fn now(&self) -> Turn {
         self.turn.load(Relaxed)
     }
@@ -228,15 +231,16 @@ impl PartHandle {
         Ok(())
     }
 
-    /// Ends all servers. Clients hear that nobody will answer.
+    /// Ends all actors. Waiting clients learn that no answer will come.
     pub(crate) fn close(&self) {
         self.inbox.close();
         self.residents.set_open(false);
         self.residents.clear();
     }
 
-    /// If several clients wait, lets them send their next calls first. Tokio runs a woken task at once, so the part would
-    /// otherwise handle these calls one by one.
+    /// Batching: if several clients are waiting, yields so that they can send their next calls
+    /// first. Tokio runs a woken task at once, so the shard would otherwise handle these calls one
+    /// by one.
     pub(super) async fn let_others_ask(&self) {
         if self.load.clients() > 1 {
             task::yield_now().await;

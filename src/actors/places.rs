@@ -1,4 +1,5 @@
-//! Finds the addresses of other nodes, in this node's list and in the files of its machine.
+//! Peer discovery: finds the addresses of other nodes, in this node's configured list and in its
+//! machine's registry.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use crate::net::resolve::{Place, host_and_port, resolve};
 use crate::protocol::members::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};
 
-/// Finds nodes by name.
+/// Resolves node names to addresses.
 #[derive(Debug)]
 pub(crate) struct Places {
     me: NodeName,
@@ -18,16 +19,17 @@ pub(crate) struct Places {
     local: Vec<PeerSpec>,
     /// The listed addresses of nodes on other machines.
     listed: HashMap<NodeName, Place>,
-    /// The same, by the names that these nodes use themselves. At [`LEARNT_MAX`] the map is cleared, and fills again.
+    /// The same addresses, by the names that the nodes report for themselves. At [`LEARNT_MAX`] the
+    /// map is cleared, and fills again.
     learnt: HashMap<NodeName, Place>,
 }
 
-/// The most names that nodes use themselves: the replicas of a service may get new ones again and again.
+/// The bound of the cache of learnt names. The replicas of a service may keep getting new names.
 const LEARNT_MAX: usize = 1_024;
 
 impl Places {
-    /// Reads the list that a node called `me` was given. The node's own name may be on it, so that all nodes can have the same
-    /// list.
+    /// Reads the peer list of the node `me`. The list may contain the node's own name, so that all
+    /// nodes can share one list.
     pub(crate) fn new(me: NodeName, registry: Registry, list: Vec<PeerSpec>) -> Self {
         let others = list.into_iter().filter(|spec| !spec.is(&me));
         let (local, remote): (Vec<_>, Vec<_>) = others.partition(PeerSpec::is_registered);
@@ -61,7 +63,8 @@ impl Places {
         })
     }
 
-    /// The address of `name`: from the list, else from this machine's files, else `known`, the last known one.
+    /// The address of `name`: from the list, else from this machine's registry, else `known`, the
+    /// last known one.
     pub(crate) fn find(&self, name: &NodeName, known: &str) -> Place {
         let elsewhere = || Place {
             expect: name.to_string(),
@@ -72,7 +75,8 @@ impl Places {
         };
         let listed = self.learnt.get(name).or_else(|| self.listed.get(name));
         let mut place = listed.cloned().unwrap_or_else(elsewhere);
-        // Containers that share a volume all write "any address, this port" into their files. Here that is this node itself.
+        // Containers that share a volume all write "any address, this port" into the registry. From
+        // here, that address leads to this node itself.
         let own = self.registry.lookup(&self.me);
         if let Some(own) = own.filter(|it| it.ip().is_unspecified() && it.to_string() == place.addr)
         {
@@ -90,8 +94,8 @@ impl Places {
         self.listed.contains_key(name) || self.learnt.contains_key(name)
     }
 
-    /// Notes that the node listed as `called` calls itself `name`. From now on this whole name is expected there: other nodes know it,
-    /// and can make a detour to it.
+    /// Records that the node listed as `called` calls itself `name`. From now on this full name is
+    /// expected at that address: other nodes know the node by it, and can relay to it.
     pub(crate) fn learn(&mut self, called: &NodeName, name: &NodeName) {
         if let Some(Place { addr, .. }) = self.listed.get(called).cloned() {
             if self.learnt.len() >= LEARNT_MAX {
@@ -102,9 +106,10 @@ impl Places {
         }
     }
 
-    /// The other nodes that this machine knows of. A node counts as ended only if the lock on its file proves it. After a reboot,
-    /// or on another machine, it does not. Then we wait for the nodes that were last in our cluster, until they answer or an operator
-    /// forgets them; for others that have left it before, nobody waits.
+    /// The other nodes in this machine's registry. A node counts as ended only if the lock on its
+    /// file proves it. After a reboot, or on another machine, the lock proves nothing. Then we wait
+    /// for the nodes that were last in our cluster, until they answer or an operator forgets them.
+    /// We do not wait for nodes that had left the cluster before.
     pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
         let entries = self.registry.entries().into_iter();
         let others = entries.filter(|entry| entry.name != self.me);
@@ -117,7 +122,8 @@ impl Places {
                  }| Neighbour {
                     listed: self.local.iter().any(|spec| spec.is(&name)),
                     runs: process != Process::Ended,
-                    // If we are not sure that the node runs, its cluster is no reason to ask it.
+                    // Unless the node is known to be running, its cluster is no reason to contact
+                    // it.
                     cluster: record
                         .filter(|_| process != Process::Unknown)
                         .and_then(|record| Some(record.latest?.cluster)),

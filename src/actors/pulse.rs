@@ -1,4 +1,5 @@
-//! The regular work of a node, done by one task: to wake an idle process, or a second thread of it, costs more than such work.
+//! The ticker: one task does all periodic work of a node. Timers are coalesced because waking an
+//! idle process, or a second thread, costs more than the work itself.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ use super::messages::ToMembers;
 use super::runner::Runner;
 use super::shared::Shared;
 
-/// Ticks the parts and the membership of a node, and watches its links, until its parts have ended.
+/// Ticks the shards and the membership, and monitors the links, until all shards have ended.
 pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
     let (begin, mut pace) = (Instant::now(), shared.pace.subscribe());
     let mut vigil = shared.net().map(Net::vigil);
@@ -28,7 +29,8 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
             capacity.tick(&shared);
             for runner in &runners {
                 runner.tick();
-                // A client that came meanwhile has not waited for two ticks.
+                // Make up the missed tick only if no client is waiting: one that arrived meanwhile
+                // has not waited for two ticks.
                 if has_missed && runner.part().load.clients() == 0 {
                     runner.tick();
                 }
@@ -46,7 +48,8 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
         if let Some(pace) = pace_now {
             members_at = members_at.min(next(now, pace));
         }
-        // While no client of this node waits, the parts' tick may come up to 100 ms late, together with the membership's.
+        // While no local client is waiting, the shards' tick may be up to 100 ms late, so that it
+        // coalesces with the membership's.
         rested = runners.iter().all(|it| it.part().load.clients() == 0);
         let parts_until = if rested { parts_at + TICK } else { parts_at };
         tokio::select! {
@@ -56,7 +59,8 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
     }
 }
 
-/// The first multiple of `period` after `now`: so the ticks of different periods come together where they can.
+/// The first multiple of `period` after `now`. This aligns the ticks of different periods where
+/// possible.
 fn next(now: Duration, period: Duration) -> Duration {
     let beats = now.as_millis() / period.as_millis().max(1) + 1;
     period.saturating_mul(u32::try_from(beats).unwrap_or(u32::MAX))

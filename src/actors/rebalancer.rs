@@ -1,8 +1,10 @@
-//! Decides when a node moves actors, and how many may go to each member. `protocol/balance.rs` has the rule, and each shard picks the
-//! actors: see [`mover`](super::mover).
+//! Rebalancing: decides when a node moves actors, and how many may go to each member.
+//! `protocol/balance.rs` has the rule, and each shard picks the actors: see
+//! [`mover`](super::mover).
 //!
-//! Actors move only while all members agree: each reports in its pings whether it has seen the same members for long enough. An
-//! operator's request travels in the pings, too, and ends when all members have answered it.
+//! Actors move only while all members agree: each reports in its pings whether it has seen a stable
+//! membership for long enough. An operator's request is also carried in the pings, and ends when
+//! all members have answered it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,47 +16,50 @@ use crate::protocol::ring::Issuer;
 use crate::protocol::types::{Kind, Member, NodeId};
 use crate::protocol::view::View;
 
-/// After a member has gone, the wait is so many times longer: it may be about to return.
+/// After a member has gone, the stabilization delay is multiplied by this, because the member may
+/// be about to return.
 const ABSENCE_FACTOR: u32 = 10;
 
-/// How often the quotas are computed. The reports of the last moves have arrived by then.
+/// How often the quotas are recomputed. The reports of the last moves have arrived by then.
 const PLAN_EVERY: Duration = Duration::from_millis(600);
 
-/// How many moves for balance a plan allows for each host of a type, in the whole cluster. A smaller cluster counts as one of
-/// [`HOSTS_MIN`]. That is 1,100 moves a second.
+/// The rate limit of load-balancing moves: how many a plan allows per host of a type, in the whole
+/// cluster. A smaller cluster counts as one of [`HOSTS_MIN`] hosts, which gives 1,100 moves a
+/// second.
 const PLANNED_PER_HOST: u64 = 165;
 const HOSTS_MIN: u64 = 4;
 
-/// A node answers a request when it has looked at all actors and has moved none for this long. That covers two plans.
+/// The quiet period: a node answers a request when it has scanned all actors and has moved none for
+/// this long. It covers two plans.
 const QUIET: Duration = Duration::from_millis(1_500);
 
 /// The rebalancer of one node.
 #[derive(Debug)]
 pub(crate) struct Rebalancer {
-    /// For how long the members must be the same. None: actors move only on request.
+    /// How long the membership must be stable. None means that actors move only on request.
     after: Option<Duration>,
     /// The active members.
     members: Vec<Member>,
-    /// When all copies were first in place after the last change of the members.
+    /// When all copies were first in place after the last membership change.
     settled_at: Option<Instant>,
-    /// Whether that change brought no new member.
+    /// Whether that change added no member.
     has_shrunk: bool,
     shares_load: bool,
     own: Activity,
     peers: BTreeMap<NodeId, Activity>,
-    /// How many callers of this node wait for a result.
+    /// How many local callers wait for a result.
     askers: usize,
     request: Option<Request>,
     plan: Option<Plan>,
-    /// The actor types whose load is being evened.
+    /// The actor types whose load is being balanced.
     uneven: BTreeSet<Kind>,
 }
 
-/// The request of an operator that this node works on.
+/// The operator's request that this node is working on.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     number: u64,
-    /// The progress of the shards when the request came, or when an actor moved last; and when that was.
+    /// The shards' progress, and the time, when the request arrived or an actor last moved.
     quiet_since: (Progress, Instant),
 }
 
@@ -71,16 +76,16 @@ struct Plan {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
     pub(super) moves: u64,
-    /// How often each of them has looked at all its actors, at least and at most.
+    /// The minimum and maximum number of complete scans among the shards.
     pub(super) scans: (u64, u64),
 }
 
-/// How far a request is.
+/// The status of a rebalancing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Answer {
     /// A member runs a release that cannot move actors.
     OlderRelease,
-    /// A member does not serve with all copies in place, is leaving, or has not reported yet.
+    /// A member is not serving with all copies in place, is leaving, or has not reported yet.
     Unavailable,
     UnderWay,
     Done,
@@ -107,7 +112,7 @@ impl Rebalancer {
         }
     }
 
-    /// Takes a view. One with the same active members changes nothing.
+    /// Installs a view. A view with the same active members changes nothing.
     pub(super) fn install(&mut self, view: &View) {
         let active = view.members.iter().filter(|it| view.is_active(&it.id));
         let members: Vec<Member> = active.cloned().collect();
@@ -120,7 +125,7 @@ impl Rebalancer {
         }
     }
 
-    /// Takes the report of a peer.
+    /// Records a peer's report.
     pub(super) fn hear(&mut self, from: &NodeId, activity: Activity) {
         if self.members.iter().any(|it| it.id == *from) {
             self.peers.insert(from.clone(), activity);
@@ -132,7 +137,8 @@ impl Rebalancer {
         &self.own
     }
 
-    /// Takes what the shards count, and plans the next moves. `short` are the members that are short of memory.
+    /// Records the shards' counters, and plans the next moves. `short` lists the members that are
+    /// short of memory.
     pub(super) fn tick(
         &mut self,
         (me, now): (&NodeId, Instant),
@@ -162,12 +168,13 @@ impl Rebalancer {
         }
     }
 
-    /// Whether actors may move now, and if so, whether an operator waits for that.
+    /// None if no actor may move now. Otherwise, whether an operator is waiting for the moves.
     pub(super) fn urgency(&self) -> Option<bool> {
         self.plan.as_ref().map(|_| self.request.is_some())
     }
 
-    /// The member to which an actor of the shard `part` should move. A move for balance uses up a quota.
+    /// The member to which an actor of the shard `part` should move. A load-balancing move consumes
+    /// quota.
     pub(super) fn target(&mut self, part: u16, kind: Kind, affinity: Affinity) -> Option<NodeId> {
         let plan = self.plan.as_mut()?;
         if let Affinity::To(caller) = affinity {
@@ -178,7 +185,7 @@ impl Rebalancer {
                 .iter()
                 .find(is_caller)
                 .filter(|it| it.hosts.has(kind));
-            // If its caller cannot have the actor, any member is as near as this one.
+            // If the caller's node cannot host the actor, no other member is nearer than this one.
             if let Some(host) = host {
                 return Some(host.id.clone());
             }
@@ -192,7 +199,8 @@ impl Rebalancer {
         Some(to.clone())
     }
 
-    /// Begins a request of an operator, and returns its number. The caller must [end](Self::end_request) it.
+    /// Begins an operator's request, and returns its number. The caller must
+    /// [end](Self::end_request) it.
     pub(crate) fn begin_request(&mut self) -> u64 {
         let latest = self.all().map(|it| it.asks.max(it.answers)).max();
         self.askers += 1;
@@ -207,7 +215,7 @@ impl Rebalancer {
         }
     }
 
-    /// How far the request of that number is.
+    /// The status of the request with that number.
     pub(crate) fn answer(&self, number: u64) -> Answer {
         if !self.shares_load {
             Answer::OlderRelease
@@ -220,7 +228,7 @@ impl Rebalancer {
         }
     }
 
-    /// How many actors each peer has moved so far, and this node, which has no id here.
+    /// How many actors each member has moved so far. This node's entry has the key None.
     pub(crate) fn moves(&self) -> BTreeMap<Option<NodeId>, u64> {
         let peers = self
             .peers
@@ -238,7 +246,7 @@ impl Rebalancer {
         have_reported && self.all().all(|it| it.is_available)
     }
 
-    /// Answers the latest request of any member while nothing is left to move here.
+    /// Answers the latest request of any member, as long as nothing is left to move here.
     fn follow_request(&mut self, now: Instant, progress: Progress) {
         let number = self.all().map(|it| it.asks).max().filter(|it| *it > 0);
         let is_same =
@@ -249,7 +257,7 @@ impl Rebalancer {
             number,
             quiet_since,
         });
-        // The scan that was under way may have passed some actors already.
+        // Require two more scans, because the one in progress may already have passed some actors.
         let is_done = progress.scans.0 >= quiet_since.0.scans.1 + 2 && now - quiet_since.1 >= QUIET;
         self.own.answers = number.filter(|_| is_done).unwrap_or(0);
     }
@@ -279,7 +287,7 @@ impl Rebalancer {
                     None => PLANNED_PER_HOST * (hosts.len() as u64).max(HOSTS_MIN),
                 };
                 for (to, count) in transfers.filter(|(to, _)| !short.contains(to)) {
-                    // Half at most, since the counts of the others are a moment old.
+                    // Move at most half, since the other members' counts are slightly stale.
                     let quota = balance::paced(&counts, count, pace).min(count.div_ceil(2));
                     quotas.push((kind, (*to).clone(), quota));
                 }

@@ -60,7 +60,7 @@ impl Scene {
         }
     }
 
-    /// Lets that time pass. Returns how many actors may then go to each member.
+    /// Advances the clock. Returns how many actors may then go to each member.
     fn after(&mut self, time: Duration) -> Vec<(String, usize)> {
         self.now += time;
         for member in self.rebalancer.members.clone().iter().skip(1) {

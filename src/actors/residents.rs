@@ -1,4 +1,4 @@
-//! The servers that live in one part of the key space, whatever their server types are.
+//! The table of one shard's active actors, of all actor types.
 
 use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -14,42 +14,45 @@ use super::calls::{Client, Reply};
 use super::instance::Instance;
 use super::load::Queued;
 
-/// A server has something to do.
+/// The actor is running a handler or has queued calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Busy;
 
-/// A server that lives here.
+/// An active actor on this node, with its type erased.
 pub(crate) trait Resident: Send + Sync {
-    /// This life of the server.
+    /// The current activation.
     fn instance(&self) -> &Arc<Instance>;
-    /// Runs the call of a client in the client's task. Returns the call if the server is busy or has ended.
+    /// Runs a client's call in the client's task. Gives the call back if the actor is not idle or
+    /// has ended.
     fn call(
         self: Arc<Self>,
         request: Request,
         queued: Queued,
         client: Client,
     ) -> Result<Reply, (Request, Queued)>;
-    /// Adds a call to the server's queue. Returns whether the caller must have the queue [run](Self::run).
+    /// Adds a call to the actor's queue. Returns whether the caller must have the queue
+    /// [run](Self::run).
     fn queue(&self, request: Request) -> bool;
-    /// Runs the queued calls, until there are none or one of them waits in its handler. The rest goes on in a task.
+    /// Runs the queued calls until none is left or a handler suspends. A separate task then
+    /// continues.
     fn run(self: Arc<Self>);
-    /// Whether the server has something to do.
+    /// Whether the actor is running a handler or has queued calls.
     fn is_busy(&self) -> bool;
-    /// The backup of an idle server with its version, if it remembers requests that its part has not been told of. The part asks
-    /// before it ends the server.
+    /// The final snapshot of an idle actor, with its version, if its dedup window has requests that
+    /// the shard has not seen. The shard takes it before it ends the actor.
     ///
     /// # Errors
-    /// The server is busy.
+    /// The actor is not idle.
     fn last_words(&self) -> Result<Option<LastWords>, Busy>;
-    /// Ends the server silently.
+    /// Stops the actor without notifying the shard.
     fn stop(&self);
-    /// Ends the server as a crash would.
+    /// Ends the actor as a crash would.
     fn kill(&self);
     /// Its ractor actor, if it has one.
     fn actor(&self) -> Option<ActorId>;
 }
 
-/// The servers by key. Clients read it, and the part's driver writes it.
+/// The active actors by key. Clients read the table, and the shard's driver writes it.
 #[derive(Default)]
 pub(crate) struct Residents(RwLock<Table>);
 
@@ -60,48 +63,49 @@ struct Table {
 }
 
 struct Entry {
-    /// The [`spread`] hash of the key. It is stored here so that a search does not read the memory of other servers.
+    /// The [`spread`] hash of the key. It is stored inline so that a lookup does not touch the
+    /// memory of other actors.
     hash: u64,
     server: Arc<dyn Resident>,
 }
 
 impl Residents {
-    /// The server of that key, if it lives here.
+    /// The actor with that key, if it is active here.
     pub(super) fn get(&self, key: KeyRef<'_>) -> Option<Arc<dyn Resident>> {
         self.read().find(key).cloned()
     }
 
-    /// The server of that key, if it lives here and clients may call it.
+    /// The actor with that key, if it is active here and clients may call it directly.
     pub(super) fn get_open(&self, key: KeyRef<'_>) -> Option<Arc<dyn Resident>> {
         let table = self.read();
         table.find(key).filter(|_| !table.is_closed).cloned()
     }
 
-    /// How many live here.
+    /// The number of active actors.
     pub(super) fn len(&self) -> usize {
         self.read().servers.len()
     }
 
-    /// How many places the table has.
+    /// The number of buckets in the hash table.
     pub(super) fn places(&self) -> usize {
         self.read().servers.num_buckets()
     }
 
-    /// Passes the servers in these places to `visit`.
+    /// Passes the actors in these buckets to `visit`.
     pub(super) fn visit(&self, places: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
         let table = self.read();
         let entries = places.filter_map(|place| table.servers.get_bucket(place));
         entries.for_each(|entry| visit(entry.server.instance()));
     }
 
-    /// Adds a server that has started.
+    /// Adds an actor that has started.
     pub(super) fn insert(&self, server: Arc<dyn Resident>) {
         let hash = spread(server.instance().key.hash());
         let servers = &mut self.write().servers;
         servers.insert_unique(hash, Entry { hash, server }, |entry| entry.hash);
     }
 
-    /// Ends the instance, and takes its server out if it still lives here.
+    /// Ends the activation, and removes its actor if it is still in the table.
     pub(super) fn remove(&self, instance: &Arc<Instance>) -> Option<Arc<dyn Resident>> {
         instance.end();
         let is_it = |entry: &Entry| Arc::ptr_eq(entry.server.instance(), instance);
@@ -110,14 +114,14 @@ impl Residents {
         Some(found.ok()?.remove().0.server)
     }
 
-    /// Ends all servers, including those whose handlers wait.
+    /// Ends all actors, including those with a suspended handler.
     pub(super) fn clear(&self) {
         let servers = std::mem::take(&mut self.write().servers);
         servers.iter().for_each(|it| it.server.instance().end());
         servers.iter().for_each(|it| it.server.stop());
     }
 
-    /// Lets clients call the servers directly, or not.
+    /// Allows or forbids direct calls from clients.
     pub(super) fn set_open(&self, is_open: bool) {
         self.write().is_closed = !is_open;
     }

@@ -1,10 +1,10 @@
-//! Runs the driver of a part, in one thread at a time: in the part's actor, or in the task that has just read a few frames for
-//! the part. That task then need not wake the actor.
+//! Schedules the driver of a shard, on one thread at a time: in the shard's ractor actor, or inline
+//! in the task that has just read a few frames for the shard. The latter saves a wake-up.
 //!
 //! ```text
-//!   wake-ups, ends of servers ──▶ PartActor ──┐
-//!                                             ├──▶ Driver ──▶ servers with calls in their queues ──▶ a task
-//!   few frames of a peer ──▶ their reader ────┘
+//!   wake-ups, actor exits ──▶ ractor actor ──┐
+//!                                            ├──▶ Driver ──▶ actors with queued calls ──▶ a task
+//!   a few frames of a peer ──▶ their reader ─┘
 //! ```
 
 use std::collections::VecDeque;
@@ -23,15 +23,17 @@ use super::part::PartHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
-/// How many servers a task runs before it lets the driver handle their outcomes.
+/// The batch size: how many actors a task runs before it lets the driver handle their outcomes.
 const SERVERS_AT_ONCE: usize = 16;
 
-/// Runs one part.
+/// Runs one shard.
 pub(crate) struct Runner {
     part: Arc<PartHandle>,
-    /// None before the part's actor has started, after the part has ended, and after the driver has panicked.
+    /// None before the shard's ractor actor has started, after the shard has ended, and after the
+    /// driver has panicked.
     driver: Mutex<Option<Box<Driver>>>,
-    /// Servers with calls in their queues. Any task may run them: if a handler holds up one task, other tasks run the rest.
+    /// The run queue: actors with queued calls. Any task may run them, so if a handler blocks one
+    /// task, other tasks run the others.
     runnable: Mutex<VecDeque<Arc<dyn Resident>>>,
 }
 
@@ -44,12 +46,12 @@ impl Runner {
         }
     }
 
-    /// The part that it runs.
+    /// The shard that it runs.
     pub(crate) fn part(&self) -> &Arc<PartHandle> {
         &self.part
     }
 
-    /// Runs the driver, as the part's actor.
+    /// Runs the driver from the shard's ractor actor.
     ///
     /// # Errors
     /// The driver has panicked in [`run_if_idle`](Self::run_if_idle).
@@ -65,13 +67,14 @@ impl Runner {
         Ok(result)
     }
 
-    /// Handles the items in the part's inbox, unless another thread does so or is about to.
+    /// Handles the items in the shard's inbox, unless another thread is doing so or is about to.
     pub(super) fn run_if_idle(self: &Arc<Self>) {
         self.drive_if_idle();
         self.run_servers();
     }
 
-    /// Gives the part a tick of its clock, and has it handled. A part drops all but one of the ticks that it finds together.
+    /// Sends the shard a tick, and has it handled. A shard coalesces the ticks that it finds in one
+    /// batch.
     pub(super) fn tick(self: &Arc<Self>) {
         self.part.inbox.put(ToPart::Tick);
         self.run_if_idle();
@@ -90,7 +93,7 @@ impl Runner {
                 })
             };
             caught(rounds).unwrap_or_else(|| {
-                // The actor then finds no driver, and fails as if it had panicked itself.
+                // The ractor actor then finds no driver, and fails as if it had panicked itself.
                 *place = None;
                 false
             })
@@ -107,7 +110,8 @@ impl Runner {
         }
     }
 
-    /// Starts a task that runs the servers with calls in their queues. One task for many is much cheaper than one for each.
+    /// Spawns a task that runs the actors with queued calls. One task for many is much cheaper than
+    /// one for each.
     fn run_servers(self: &Arc<Self>) {
         if lock(&self.runnable).is_empty() {
             return;
@@ -120,10 +124,11 @@ impl Runner {
         });
     }
 
-    /// Runs a few servers, and lets the driver handle their outcomes. Returns false if no more servers wait.
+    /// Runs a batch of actors, and lets the driver handle their outcomes. Returns false if the run
+    /// queue is empty.
     fn run_some_servers(&self) -> bool {
         for _ in 0..SERVERS_AT_ONCE {
-            // The lock is released before the server runs.
+            // The lock is released before the actor runs.
             let server = lock(&self.runnable).pop_front();
             let Some(server) = server else { break };
             server.run();
@@ -132,10 +137,11 @@ impl Runner {
         !lock(&self.runnable).is_empty()
     }
 
-    /// Ends the part: nobody drives it any more, its servers end, and its clients hear that nobody will answer.
+    /// Shuts the shard down: the driver is dropped, the actors end, and waiting clients learn that
+    /// no answer will come.
     pub(crate) fn close(&self) {
         let driver = lock(&self.driver).take();
-        // The lock is released before the servers are dropped.
+        // The lock is released before the actors are dropped.
         drop(driver);
         self.part.close();
         let runnable = std::mem::take(&mut *lock(&self.runnable));
@@ -143,7 +149,7 @@ impl Runner {
     }
 }
 
-/// The actor of a part, which supervises its servers.
+/// The ractor actor of a shard. It supervises the shard's actors.
 pub(crate) struct PartActor {
     pub(crate) runner: Arc<Runner>,
     pub(crate) shared: Arc<Shared>,
@@ -190,7 +196,7 @@ impl Actor for PartActor {
             is_done
         })?;
         if !is_done {
-            // The actor goes on after supervision and other actors had their turn.
+            // Continue after supervision events and other ractor actors have had their turn.
             let _ = myself.cast(Wake);
         }
         Ok(())
@@ -205,16 +211,16 @@ impl Actor for PartActor {
         let (actor, abnormal) = match event {
             SupervisionEvent::ActorFailed(actor, _) => (actor.get_id(), true),
             SupervisionEvent::ActorTerminated(actor, _, reason) => {
-                // We never kill these actors, but ractor lets anybody do so.
+                // We never kill these ractor actors, but ractor lets any code do so.
                 let killed = reason.as_deref().is_some_and(|r| r == "killed");
                 (actor.get_id(), killed)
             }
-            // Which other events there are depends on ractor's features. None of them is an end.
+            // The other events depend on ractor's features. None of them is an exit.
             _ => return Ok(()),
         };
         let is_done = self.runner.run(|driver| {
-            // The inbox has the outcomes of the calls that the server handled before it ended. They are read first, so that the
-            // successor does not get these calls again.
+            // The inbox holds the outcomes of the calls that the actor handled before it ended.
+            // Read them first, so that the next activation does not get these calls again.
             let is_done = !driver.round();
             driver.actor_ended(actor, abnormal);
             is_done

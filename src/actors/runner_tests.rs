@@ -23,7 +23,7 @@ use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 
 use super::*;
 
-/// A server type whose servers do nothing.
+/// An actor type whose actors do nothing.
 struct Idlers;
 
 impl GenServer for Idlers {
@@ -45,7 +45,7 @@ impl GenServer for Idlers {
     }
 }
 
-/// A server that runs a function of the test. A kill makes it panic, which ends its part.
+/// An actor that runs a closure of the test. Killing it panics, which ends its shard.
 struct Fake {
     instance: Arc<Instance>,
     run: Box<dyn Fn() + Send + Sync>,
@@ -109,7 +109,7 @@ fn member(name: &str) -> Member {
     Member::new(NodeId::new(name, 1), "127.0.0.1:1")
 }
 
-/// A part with its actor.
+/// Starts a shard with its ractor actor.
 async fn start() -> (Arc<Runner>, ActorCell) {
     let (cluster, config, me) = (ClusterId(1), Config::new("a@h"), member("a@h"));
     let idlers: Arc<dyn ServerType> = Arc::new(Hosted::new(Idlers, true));
@@ -129,7 +129,7 @@ async fn start() -> (Arc<Runner>, ActorCell) {
     (runner, actor.get_cell())
 }
 
-/// Waits until the part's actor has nothing to do.
+/// Waits until the shard's ractor actor is idle.
 async fn rests(part: &PartHandle) {
     loop {
         while !part.inbox.claim() {
@@ -143,7 +143,8 @@ async fn rests(part: &PartHandle) {
     }
 }
 
-/// Asks the part to kill a server, without waking the part. The answer is whether the server lives there.
+/// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor is
+/// active there.
 fn kill(part: &PartHandle) -> oneshot::Receiver<bool> {
     let (port, answer) = oneshot::channel();
     let key = key("fake");
@@ -198,7 +199,8 @@ fn request() -> Request {
     }
 }
 
-/// Installs a view of two nodes, and starts a server whose home is this node. Returns the server's key.
+/// Installs a view of two nodes, and starts an actor whose home is this node. Returns the actor's
+/// key.
 async fn server_of(part: &Arc<PartHandle>) -> Key {
     let mut view = View::alone(ClusterId(1), member("a@h"));
     view.epoch = view.epoch.next();
@@ -215,7 +217,7 @@ async fn server_of(part: &Arc<PartHandle>) -> Key {
     key
 }
 
-/// An outcome arrives after its server has ended. The call then goes to the server's successor.
+/// An outcome arrives after its activation has ended. The call then goes to the next activation.
 #[tokio::test]
 async fn what_a_server_did_that_has_ended_does_not_count() {
     let (runner, _actor) = start().await;
@@ -257,7 +259,8 @@ async fn nothing_of_a_server_that_has_crashed_stays_in_memory() {
     until("its memory is free", || left.strong_count() == 0).await;
 }
 
-/// A handler that computes long holds up its task. The next task that the part starts runs the other servers.
+/// A long-running handler blocks its task. The next task that the shard spawns runs the other
+/// actors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
     let (runner, _actor) = start().await;
@@ -272,7 +275,7 @@ async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
     });
     lock(&runner.runnable).extend([slow, quick]);
     runner.run_servers();
-    // A tick of the part starts the next task.
+    // A tick of the shard spawns the next task.
     runner.run_if_idle();
     assert!(has_run.await.is_ok());
     drop(unblock);

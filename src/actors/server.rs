@@ -1,8 +1,10 @@
-//! One server: a key of a [`GenServer`], its living state, and how it handles one request after the other. If a request changes
-//! the state, the server's part of the key space backs the state up before the client gets the reply.
+//! One actor: a key of a [`GenServer`], its in-memory state, and how it handles one request at a
+//! time. If a request changes the state, the actor's shard replicates the state before the client
+//! gets the reply.
 //!
-//! A panic ends the server: the report is an outcome like a reply, the state is gone, and the supervisor starts the server
-//! again from the last backup. [`server_slot`](super::server_slot) runs the servers.
+//! A panic ends the actor. The crash report is an outcome like a reply, the in-memory state is
+//! dropped, and the supervisor restarts the actor from the last backup.
+//! [`server_slot`](super::server_slot) schedules the actors.
 
 mod admission;
 mod done;
@@ -36,46 +38,47 @@ use super::contain::{contained, discard};
 use super::instance::Instance;
 use super::part::ThisNode;
 
-/// A server type, which all its servers share.
+/// The handlers and counters that all actors of a type share.
 pub(crate) struct Hosting<G> {
     pub(super) handlers: G,
-    /// How many states its servers have written.
+    /// Counts the changed states, to sample the round-trip check.
     states: AtomicU64,
-    /// How many handlers have said that they had changed nothing.
+    /// Counts the answers marked as unchanged, to sample the check of that claim.
     reads: AtomicU64,
 }
 
-/// One server.
+/// One active actor.
 pub(crate) struct AwakeServer<G: GenServer> {
     hosting: Arc<Hosting<G>>,
     content: Content<G::State>,
 }
 
 enum Content<S> {
-    /// Not called yet: the encoded backup, and its version. The first call decodes the backup, and gets the report if that
-    /// panics.
+    /// Not called yet: the serialized backup, and its version. The first call deserializes the
+    /// backup, and gets the crash report if that panics.
     Encoded(Blob, u64),
     Live(Live<S>),
 }
 
 struct Live<S> {
     backup: Backup,
-    /// The way to other servers. A running handler has it.
+    /// The transport for calls to other actors. A running handler takes it.
     calls: Option<Arc<dyn Calls>>,
-    /// None until the server has come up, and after an error of its handler.
+    /// None until the state is initialized or deserialized, and after a handler error.
     state: Option<State<S>>,
 }
 
 struct State<S> {
     value: S,
-    /// The encoded state, where it differs from the backup: another release wrote that, or a `HashMap` has another order.
+    /// The serialized state, if it differs from the backup: another release wrote the backup, or a
+    /// `HashMap` has another order.
     written: Option<Box<Blob>>,
 }
 
-/// A call, as its handler gets it.
+/// A call, as its handler receives it.
 struct Call<'a> {
     encoded: &'a [u8],
-    /// The servers that wait for the answer.
+    /// The chain of actors that wait for the answer.
     waiting: Waiting,
     now_ms: u64,
 }
@@ -84,27 +87,29 @@ struct Call<'a> {
 pub(crate) struct Served {
     /// The outcome.
     pub(crate) ran: Ran,
-    /// The version of the backup now, as the part will count it.
+    /// The current version of the backup, as the shard will count it.
     pub(crate) ver: u64,
-    /// The condition of the server now.
+    /// The actor's condition after the request.
     pub(crate) health: Health,
-    /// Calls that leave when all keepers have this version.
+    /// Casts to send when all keepers have this version.
     pub(crate) casts: Vec<Cast>,
 }
 
-/// The condition of a server after a request.
+/// The condition of an actor after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Health {
     Well,
-    /// The request made the server panic. Its successor will be well.
+    /// The request made the actor panic. Its next activation will be healthy.
     Crashed,
-    /// The server could not come up: `init` panicked, or the backup cannot be read. Its successor may fail in the same way.
+    /// The actor failed to start: `init` panicked, or the backup cannot be deserialized. Its next
+    /// activation may fail in the same way.
     Unfit,
 }
 
 impl<G: GenServer> Drop for AwakeServer<G> {
     fn drop(&mut self) {
-        // A server may be dropped under any lock, but not the user's state, whose destructor may block.
+        // An actor may be dropped under any lock, but the user's state may not, because its
+        // destructor may block.
         let content = std::mem::replace(&mut self.content, Content::Encoded(Blob::EMPTY, 0));
         if let Content::Live(live) = content {
             discard(live.state.map(|state| state.value));
@@ -121,7 +126,8 @@ impl<G: GenServer> Hosting<G> {
         }
     }
 
-    /// Checks that a written state can be read back: some changed states, and all states in debug builds.
+    /// Checks that a serialized state survives a round trip. Release builds check a sample of the
+    /// changed states; debug builds check all states.
     fn check(&self, state: &G::State, written: &[u8], is_changed: bool) -> Result<(), String> {
         if cfg!(debug_assertions) || is_changed && is_due(&self.states) {
             encoding::check_state(G::VERSION, state, written, discard)?;
@@ -129,7 +135,7 @@ impl<G: GenServer> Hosting<G> {
         Ok(())
     }
 
-    /// The state and the call of a crash, without what the server type blanks.
+    /// The state and the call for a crash file, redacted by the actor type.
     fn blanked(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
         let mut call = encoding::read(call)?;
         let state = state.map(|state| encoding::read_state(G::VERSION, state));
@@ -145,7 +151,7 @@ impl<G: GenServer> Hosting<G> {
         ))
     }
 
-    /// Reads the state of a backup.
+    /// Deserializes the state of a backup.
     fn read(&self, backup: &Blob) -> Result<State<G::State>, String> {
         let value = encoding::read_state(G::VERSION, backup)?;
         let written = encoding::write_state(G::VERSION, &value)?;
@@ -155,7 +161,7 @@ impl<G: GenServer> Hosting<G> {
 }
 
 impl<G: GenServer> AwakeServer<G> {
-    /// Creates a server from `data`, its encoded backup with the version `ver`.
+    /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
         let content = Content::Encoded(data, ver);
         Self { hosting, content }
@@ -196,7 +202,8 @@ impl<G: GenServer> AwakeServer<G> {
         }
     }
 
-    /// Handles one request. The outcome is not backed up yet. After a panic, the request has changed nothing.
+    /// Handles one request. The outcome is not replicated yet. A request that panics changes
+    /// nothing.
     async fn run(
         &mut self,
         instance: &Instance,
@@ -265,7 +272,7 @@ impl<G: GenServer> AwakeServer<G> {
             request,
         };
         if let Err(why) = admission.admit(&live.backup, done.as_ref().ok()) {
-            // The handler may have changed the state. The next call reads the backup.
+            // The handler may have changed the state. The next call reloads it from the backup.
             discard(live.state.take());
             return (
                 admission.refuse(&mut live.backup, done.ok(), why),
@@ -300,7 +307,7 @@ impl<G: GenServer> AwakeServer<G> {
         (Ran::Done { reply, data }, casts)
     }
 
-    /// Leaves a file with which the panic can happen again, at most one in a second.
+    /// Writes a crash file with which the panic can be replayed, at most one per second.
     fn leave_file(
         &self,
         instance: &Instance,
@@ -312,14 +319,14 @@ impl<G: GenServer> AwakeServer<G> {
         else {
             return;
         };
-        // The call of a timer is not in the request, and its panic has no file.
+        // A timer's call is not in the request, so its panic leaves no file.
         let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
             return;
         };
         if this_node.throttles.files.pass().is_none() {
             return;
         }
-        // User code blanks what the file must not have.
+        // User code redacts what the file must not contain.
         let blank = async { self.hosting.blanked(backup.state(), call) };
         let Some(Ok(Ok((state, call)))) = contained(None, pin!(blank)).now_or_never() else {
             return;
@@ -346,8 +353,9 @@ impl<G: GenServer> AwakeServer<G> {
         });
     }
 
-    /// Makes the outcome of a request that panicked. The report is remembered like a reply, so that no copy of the request is
-    /// carried out later. Its reason is cut, since clients can cause long ones.
+    /// Builds the outcome of a request that panicked. The report enters the dedup window like a
+    /// reply, so that no duplicate of the request runs later. The reason is truncated, since
+    /// clients can cause long ones.
     fn crash(
         &mut self,
         this_node: &ThisNode,
@@ -388,14 +396,15 @@ impl<G: GenServer> AwakeServer<G> {
 }
 
 impl<S: Serialize + Send + 'static> Live<S> {
-    /// Remembers that a request failed.
+    /// Records in the dedup window that a request failed.
     fn failed(
         &mut self,
         request: &Request,
         failure: &CallFailure,
         now_ms: impl Fn() -> u64,
     ) -> (Blob, Option<Blob>) {
-        // The handler may have changed the state before it failed. The next call reads the backup.
+        // The handler may have changed the state before it failed. The next call reloads it from
+        // the backup.
         discard(self.state.take());
         let reply = call::failed(failure);
         let failure = match failure {
@@ -406,7 +415,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         (reply, data)
     }
 
-    /// Runs the handler of the server type.
+    /// Runs the handler of the actor type.
     async fn handle<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
@@ -443,7 +452,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 state.insert(read.map_err(|reason| state_failed(name, &reason))?)
             }
         };
-        // If this release cannot read the call or the state, the timer stays for one that can.
+        // Only now end the timer: if this release cannot deserialize the call or the state, the
+        // timer stays for one that can.
         backup.end_timer();
         let handled = hosting.handlers.handle_call(&cx, call, value).await;
         let Answer {
@@ -454,7 +464,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let timers = cx.take_timers();
         *calls = cx.take_calls();
         if call::is_refusal(&reply) {
-            // The handler may have changed the state before it refused. The next call reads the backup.
+            // The handler may have changed the state before it refused. The next call reloads it
+            // from the backup.
             discard(state.take());
             return Ok(Done::plain(reply, Change::None));
         }
@@ -505,7 +516,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         })
     }
 
-    /// Takes the content of an import, and answers whether the server existed.
+    /// Applies the content of an import, and answers whether the actor existed.
     fn import<G: GenServer>(
         &mut self,
         replaces: bool,
@@ -515,7 +526,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let Some((change, timers)) = import::changes::<G>(&self.backup, replaces, content)? else {
             return Ok(Done::plain(reply, Change::None));
         };
-        // The next call reads the backup.
+        // The next call reloads the state from the backup.
         discard(self.state.take());
         Ok(Done {
             timers,
@@ -523,7 +534,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         })
     }
 
-    /// No handler runs, so it waits for nobody.
+    /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
     fn whom(&self) -> Result<Done, CallFailure> {
         let reply = call::answered(&(false, [(); 0])).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, Change::None))
@@ -536,7 +547,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Ok(Done::plain(reply, Change::None))
     }
 
-    /// Answers with the state, which is not decoded.
+    /// Answers with the serialized state.
     fn written_state(&self) -> Result<Done, CallFailure> {
         let reply = call::answered(&self.backup.state()).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, Change::None))
@@ -552,7 +563,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Ok(Done::plain(reply, Change::None))
     }
 
-    /// Deletes the state. It is not decoded, so that a broken one can be deleted as well.
+    /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
     fn delete(&mut self) -> Result<Done, CallFailure> {
         discard(self.state.take());
         let existed = self.backup.state().is_some();
@@ -565,7 +576,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 }
 
-/// The outcome of a request that the server has seen before. Even if it has forgotten the reply, the client need not ask again.
+/// The outcome of a duplicate request. Even if the reply has been evicted from the dedup window,
+/// the client need not retry.
 fn of_retry(retry: Retry) -> Ran {
     let reply = match retry {
         Retry::Replied(reply) => reply,
@@ -579,7 +591,7 @@ fn of_retry(retry: Retry) -> Ran {
     Ran::Done { reply, data: None }
 }
 
-/// When the client made the call. Nodes of 0.2.2 and before do not say.
+/// When the client made the call. Nodes of 0.2.2 and before do not send this.
 fn made_ms(request: &Request) -> Option<u64> {
     (request.made_ms > 0).then_some(request.made_ms)
 }
@@ -592,12 +604,13 @@ fn next_version(backup: &Backup, gen_: Epoch) -> Version {
     }
 }
 
-/// Counts one more, and returns whether it is the 1st, 2nd, 4th, 8th … of them.
+/// Increments the counter, and returns whether it has reached a power of two (exponential
+/// sampling).
 fn is_due(count: &AtomicU64) -> bool {
     (count.fetch_add(1, Relaxed) + 1).is_power_of_two()
 }
 
-/// Makes a failure of the error of a handler.
+/// Converts a handler's error to a failure.
 fn failed<G: GenServer>(cx: &Context<G>) -> impl FnOnce(BoxError) -> CallFailure {
     |error| CallFailure::of_handler(&*error, cx.last_failure())
 }
@@ -606,8 +619,8 @@ fn state_failed(name: &str, reason: &str) -> CallFailure {
     CallFailure::Codec(format!("the state of '{name}': {reason}"))
 }
 
-/// Logs a crash, in one line. Clients can cause as many crashes as they like, so further ones in the same second are only
-/// counted.
+/// Logs a crash in one line. Clients can cause crashes at will, so further ones in the same second
+/// are only counted.
 fn report(this_node: &ThisNode, crash: &Crash) {
     if let Some(suppressed) = this_node.throttles.crashes.pass() {
         let node = &this_node.name;

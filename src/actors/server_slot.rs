@@ -1,17 +1,18 @@
-//! The slot of one server. Either the server is idle in its slot, or a task has taken it out and runs its calls, one after the
-//! other.
+//! The slot that schedules one actor. Either the actor is idle in its slot, or a task has taken it
+//! out and runs its calls one at a time.
 //!
 //! ```text
-//!   client ── call ──▶ idle? ── handler ──▶ outcome ──▶ part
-//!   part ─── queue ──▶ run ──── handler ──▶ outcome ──▶ part
-//!                                  └─ if it waits for something, a new task goes on with it
+//!   client ── call ──▶ idle? ── handler ──▶ outcome ──▶ shard
+//!   shard ── queue ──▶ run ──── handler ──▶ outcome ──▶ shard
+//!                                  └─ if it suspends, a new task continues it
 //! ```
-//! The task that brings a call runs its handler up to the handler's first wait. So no task has to be woken for a call, and a
-//! handler that waits holds up no other server. A handler that computes long, or blocks, holds up the task that brought the
-//! call.
+//! The task that delivers a call runs its handler inline until the handler first suspends. So a
+//! call needs no wake-up, and a suspended handler delays no other actor. A handler that computes
+//! for long, or blocks, delays the task that delivered the call.
 //!
-//! A server may have a ractor actor, which represents the server in ractor's tree. If the server crashes, the actor fails, and
-//! its supervisor hears of that. If the actor is killed, the server ends as well. Calls do not go through the actor's mailbox.
+//! An actor may have a ractor actor, which represents it in ractor's supervision tree. If the actor
+//! crashes, the ractor actor fails, and its supervisor is notified. If the ractor actor is killed,
+//! the actor ends as well. Calls do not go through the ractor mailbox.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,40 +39,41 @@ use super::residents::{Busy, Resident};
 use super::server::{AwakeServer, Health, Served};
 use super::turns::{Left, Turns};
 
-/// How many queued calls of one server a task runs before other tasks get their turn.
+/// Fairness: how many queued calls of one actor a task runs before it yields to other tasks.
 const AT_ONCE_MAX: usize = 16;
 
-/// The slot of one server.
+/// The slot of one actor.
 pub(super) struct ServerSlot<G: GenServer> {
     instance: Arc<Instance>,
     part: Arc<PartHandle>,
     actor: Option<ActorRef<Crashed>>,
-    /// The queue has the calls that the part passes on. The part matches the outcomes to these calls by their order.
+    /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
+    /// order.
     turns: Turns<AwakeServer<G>, Request, Waiting>,
 }
 
-/// A handler that waits for something.
+/// A handler that is suspended at an `await`.
 struct Waiting {
     task: AbortHandle,
     /// None if the call came from the queue.
     caller: Option<Caller>,
 }
 
-/// A client that called the server directly, not through the part, and its call. The part gets both if the server ends before
-/// it answers.
+/// A client that called the actor directly, bypassing the shard, and its call. The shard gets both
+/// if the actor ends before it answers.
 struct Caller {
     port: oneshot::Sender<Answer>,
     client: Client,
     request: Request,
-    /// Counts the call as queued until the part has its outcome.
+    /// Counts the call as queued until the shard has its outcome.
     queued: Queued,
 }
 
-/// A running handler. It owns the server, and returns it at the end.
+/// A running handler. It owns the actor, and returns it at the end.
 type Running<G> = Pin<Box<dyn Future<Output = (AwakeServer<G>, Served)> + Send>>;
 
 impl<G: GenServer> ServerSlot<G> {
-    /// Starts a server. With a supervisor, it gets a ractor actor of its own.
+    /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
         part: Arc<PartHandle>,
@@ -93,7 +95,7 @@ impl<G: GenServer> ServerSlot<G> {
         })
     }
 
-    /// Runs the handler up to its first wait.
+    /// Runs the handler until it completes or first suspends.
     fn begin(
         self: &Arc<Self>,
         mut server: AwakeServer<G>,
@@ -108,7 +110,7 @@ impl<G: GenServer> ServerSlot<G> {
         running.as_mut().now_or_never().ok_or(running)
     }
 
-    /// Goes on with a handler that waits, as a task of its own.
+    /// Continues a suspended handler in a task of its own.
     fn go_on(self: Arc<Self>, running: Running<G>, caller: Option<Caller>) {
         let (slot, mut call) = (Arc::clone(&self), Some((running, caller)));
         let has_begun = self.turns.wait(|| {
@@ -123,10 +125,10 @@ impl<G: GenServer> ServerSlot<G> {
         }
     }
 
-    /// Waits for the end of a handler, and goes on with the queue.
+    /// Waits for a handler to complete, and then runs the queue.
     async fn end_of(self: Arc<Self>, running: Running<G>) {
         let (server, served) = running.await;
-        // None if the server was ended meanwhile.
+        // None if the actor was ended meanwhile.
         if let Some(Waiting { caller, .. }) = self.turns.end_wait() {
             let report = || self.report(served.ran, served.ver, caller);
             self.with_casts(served.ver, served.casts, report);
@@ -138,7 +140,8 @@ impl<G: GenServer> ServerSlot<G> {
         }
     }
 
-    /// Passes on the outcome of a call: to the client if the server may answer by itself, otherwise to the part.
+    /// Delivers the outcome of a call: to the client if the actor may answer by itself, otherwise
+    /// to the shard.
     fn report(&self, ran: Ran, ver: u64, caller: Option<Caller>) {
         self.instance.set_used(self.part.now());
         let Some(caller) = caller else {
@@ -154,8 +157,9 @@ impl<G: GenServer> ServerSlot<G> {
         }
     }
 
-    /// Calls `report`, which gives the part the outcome of a handler. Then has the part keep the casts of that handler until the version
-    /// that it left behind is backed up. They count as queued in between, so that a node which stops waits for them.
+    /// Calls `report`, which gives the shard a handler's outcome. Then passes the handler's casts
+    /// to the shard, which holds them until version `ver` is replicated. They count as queued in
+    /// between, so that a stopping node waits for them.
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
         let queued = (!casts.is_empty()).then(|| self.part.load.queue(REQUEST_BYTES));
@@ -185,7 +189,8 @@ impl<G: GenServer> ServerSlot<G> {
         });
     }
 
-    /// Registers a client that has to wait. Returns what the server keeps of it, and what the client waits on.
+    /// Registers a client that has to wait. Returns the actor's side and the client's side of the
+    /// reply channel.
     fn caller(&self, request: Request, queued: Queued, client: Client) -> (Caller, Wait<Answer>) {
         let (port, wait) = Wait::begin(&self.part.load);
         let caller = Caller {
@@ -197,10 +202,11 @@ impl<G: GenServer> ServerSlot<G> {
         (caller, wait)
     }
 
-    /// The answer to a read, if the client may have it now: the state that was read is backed up, and this node has the lease.
+    /// The answer to a read, if the client may have it now: the state that was read is replicated,
+    /// and this node holds the lease.
     ///
     /// # Errors
-    /// Returns the outcome of the call if the part must answer.
+    /// Returns the outcome of the call if the shard must answer.
     fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<Answer, Ran> {
         match ran {
             Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.part.lease) => {
@@ -210,9 +216,9 @@ impl<G: GenServer> ServerSlot<G> {
         }
     }
 
-    /// Makes the server idle, or ends it if it has crashed. Returns whether its queue must be run. The outcome of its call must
-    /// be in the part's inbox already: the part counts versions in the order of its inbox, and another task may take the server
-    /// at once.
+    /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
+    /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
+    /// inbox order, and another task may take the actor at once.
     fn release(&self, server: AwakeServer<G>, health: Health) -> bool {
         if health == Health::Unfit {
             self.instance.set_unfit();
@@ -225,7 +231,7 @@ impl<G: GenServer> ServerSlot<G> {
         self.turns.release(server)
     }
 
-    /// Runs the queue in a task of its own, as soon as the part has room for outcomes.
+    /// Runs the queue in a task of its own, as soon as the shard has room for outcomes.
     fn run_later(self: Arc<Self>) {
         let part = Arc::clone(&self.part);
         let runtime = part.runtime.clone();
@@ -237,7 +243,7 @@ impl<G: GenServer> ServerSlot<G> {
         });
     }
 
-    /// Ends the server, whatever it is doing. Returns false if it had ended already.
+    /// Ends the actor, whatever it is doing. Returns false if it had already ended.
     fn end(&self) -> bool {
         let Some(Left { server, waiting }) = self.turns.end() else {
             return false;
@@ -250,7 +256,7 @@ impl<G: GenServer> ServerSlot<G> {
         true
     }
 
-    /// Answers a question about a call. First refuses the call, if the question wants that.
+    /// Answers a deadlock probe, first aborting the queued call if the probe requests that.
     fn answer_question(&self, request: Request, question: Question) {
         let answer = |request, reply| {
             let server = Arc::clone(&self.instance);
@@ -272,7 +278,7 @@ impl<G: GenServer> ServerSlot<G> {
         self.part.inbox.wake();
     }
 
-    /// Passes a call that the server did not finish to the part, for the server's successor.
+    /// Returns a call that the actor did not finish to the shard, for the next activation.
     fn give_back(&self, caller: Option<Caller>) {
         if let Some(caller) = caller
             && !caller.port.is_closed()
@@ -376,7 +382,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
     fn last_words(&self) -> Result<Option<LastWords>, Busy> {
         let server = self.turns.take_idle().ok_or(Busy)?;
         let words = server.last_words(&self.part.this_node);
-        // Only the driver queues calls, and it is busy here. A client that came meanwhile has gone to the driver.
+        // Only the driver queues calls, and the driver is executing this. A client that arrived
+        // meanwhile has gone to the driver's inbox.
         self.turns.release(server);
         Ok(words)
     }
@@ -393,7 +400,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             return;
         }
         match &self.actor {
-            // This fails if the actor itself was killed. Then its supervisor has heard of that.
+            // This fails if the ractor actor itself was killed. Its supervisor has then been
+            // notified.
             Some(actor) => drop(actor.cast(Crashed)),
             None => {
                 let ended = ToPart::Ended(Arc::clone(&self.instance));
@@ -407,10 +415,10 @@ impl<G: GenServer> Resident for ServerSlot<G> {
     }
 }
 
-/// Represents one server in ractor's tree.
+/// Represents one actor in ractor's supervision tree.
 struct ServerActor;
 
-/// Tells the actor that its server has crashed, or was killed.
+/// Notifies the ractor actor that its actor has crashed, or was killed.
 #[derive(Debug)]
 struct Crashed;
 

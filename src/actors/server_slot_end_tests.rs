@@ -1,4 +1,4 @@
-//! Tests servers that fail, crash or are ended.
+//! Tests actors that fail, crash or are stopped.
 
 use super::*;
 
@@ -14,8 +14,8 @@ async fn a_panic_ends_one_server_and_no_other() {
         ];
         let heard = bench.hears_of(4).await;
         assert_eq!(heard, ["bad ended", "bad failed", "good 2", "good 5"]);
-        // Later calls are for the server's successor. The part keeps the call that it wanted to queue, and gets the call of the
-        // client.
+        // Later calls are for the next activation. The shard keeps the call that it tried to queue,
+        // and receives the client's call.
         assert!(!bad.queue(request(4)));
         let _late = bench.call("bad", 7);
         assert_eq!(bench.hears().await, "bad was asked 7");
@@ -31,7 +31,7 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
         server.kill();
         let heard = bench.hears_of(2).await;
         assert_eq!(heard, ["slow ended", "slow was asked -10"]);
-        // A second kill changes nothing: the part hears only once that the server has ended.
+        // A second kill changes nothing: the shard is notified of the exit only once.
         server.kill();
         let _other = bench.server("other");
         let _reply = bench.call("other", 1);
@@ -68,7 +68,8 @@ async fn where_the_part_has_ended_nobody_waits() {
     }
 }
 
-/// When the part ends, a handler that waits is dropped, and its client hears that nobody will answer.
+/// When the shard ends, a suspended handler is dropped, and its client learns that no answer will
+/// come.
 #[tokio::test]
 async fn nobody_goes_on_where_the_part_has_ended() {
     for is_shared in WAYS {
@@ -100,7 +101,7 @@ async fn an_own_actor_ends_with_its_server() {
     }
 }
 
-/// The last holder of a server drops the user's state, and this may be any task.
+/// The last holder of an actor drops the user's state, and this may be any task.
 #[tokio::test]
 async fn a_destructor_that_panics_harms_nobody() {
     for is_shared in WAYS {
@@ -115,7 +116,7 @@ async fn a_destructor_that_panics_harms_nobody() {
     }
 }
 
-/// Only after an unfit server does the supervisor wait before the next start.
+/// The supervisor backs off only after a failed start.
 #[tokio::test]
 async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
     for is_shared in WAYS {
@@ -132,8 +133,8 @@ async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
     }
 }
 
-/// A copy of a call may come late, for example because its node sent it twice, or sent it again to another node that has the
-/// server by then.
+/// A duplicate of a call may arrive late, for example because its node sent it twice, or
+/// retransmitted it to the actor's new owner.
 #[tokio::test]
 async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
     for is_shared in WAYS {
@@ -170,7 +171,7 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
     }
 }
 
-/// A later release has written the call, and this one does not know it.
+/// A later release has serialized the call, and this release does not know it.
 #[tokio::test]
 async fn a_timer_that_cannot_be_read_here_stays() {
     let bench = Bench::new(true).await;

@@ -1,5 +1,5 @@
-//! Tests servers with and without ractor actors of their own. The test takes the place of the part's driver, and checks what
-//! the part hears of the servers.
+//! Tests actors with and without ractor actors of their own. The test replaces the shard's driver,
+//! and checks what the actors put into the shard's inbox.
 
 #[path = "server_slot_end_tests.rs"]
 mod ends;
@@ -37,7 +37,7 @@ use crate::protocol::types::{
 use crate::protocol::view::View;
 use crate::sync::{Mutex, lock};
 
-/// Each test runs twice: with a ractor actor for each server (false), and with shared actors (true).
+/// Each test runs twice: with one ractor actor per actor (false), and with a shared one (true).
 const WAYS: [bool; 2] = [false, true];
 
 /// Replies with the sum of all numbers so far. The number 0 makes the handler panic, unless `is_fixed` is set. A negative
@@ -72,7 +72,7 @@ impl GenServer for Sums {
     }
 }
 
-/// A server type whose states panic when they are dropped.
+/// An actor type whose states panic when they are dropped.
 struct Sulking;
 
 #[derive(Serialize, Deserialize)]
@@ -103,7 +103,7 @@ impl GenServer for Sulking {
     }
 }
 
-/// A server type whose servers cannot come up.
+/// An actor type whose actors fail to start.
 struct Stillborn;
 
 impl GenServer for Stillborn {
@@ -125,7 +125,7 @@ impl GenServer for Stillborn {
     }
 }
 
-/// These servers call no others.
+/// A transport for actors that call no others.
 struct Nobody;
 
 impl Calls for Nobody {
@@ -149,7 +149,8 @@ impl Calls for Nobody {
 
 type Actors = Arc<Mutex<HashMap<ActorId, Arc<Instance>>>>;
 
-/// Stands for the part's actor, which tells the part when a server's actor fails.
+/// Stands in for the shard's ractor actor, which notifies the shard when an actor's ractor actor
+/// fails.
 struct Supervisor {
     part: Arc<PartHandle>,
     actors: Actors,
@@ -179,7 +180,7 @@ impl Actor for Supervisor {
     }
 }
 
-/// A part with servers. The test reads the part's inbox in place of a driver.
+/// A shard with actors. The test reads the shard's inbox in place of a driver.
 struct Bench {
     part: Arc<PartHandle>,
     permits: Arc<Semaphore>,
@@ -187,7 +188,7 @@ struct Bench {
     sums: Arc<Hosted<Sums>>,
     supervisor: ActorRef<Wake>,
     actors: Actors,
-    /// Items from the part's inbox that the test has not looked at yet.
+    /// Items from the shard's inbox that the test has not examined yet.
     heard: Mutex<VecDeque<ToPart>>,
 }
 
@@ -196,7 +197,7 @@ impl Bench {
         Self::with(1_000, is_shared).await
     }
 
-    /// Creates a part in which at most `clients_max` clients may wait.
+    /// Creates a shard in which at most `clients_max` clients may wait.
     async fn with(clients_max: usize, is_shared: bool) -> Self {
         let permits = Arc::new(Semaphore::new(0));
         let is_fixed = Arc::default();
@@ -240,7 +241,7 @@ impl Bench {
         self.server_from(&*self.sums, name, (Blob::EMPTY, 0))
     }
 
-    /// Starts a server from `data`, its backup with the version `ver`.
+    /// Starts an actor from `data`, its backup at version `ver`.
     fn server_from(
         &self,
         server: &dyn ServerType,
@@ -248,7 +249,7 @@ impl Bench {
         (data, ver): (Blob, u64),
     ) -> Arc<dyn Resident> {
         let key = Key::new(Kind::of(server.name()), name);
-        // The lock keeps the supervisor waiting until the actor is in the map.
+        // The lock blocks the supervisor until the ractor actor is in the map.
         let mut actors = lock(&self.actors);
         let server = server.start(Start {
             instance: Arc::new(Instance::new(key, Epoch(1), 0)),
@@ -264,7 +265,7 @@ impl Bench {
         server
     }
 
-    /// A client calls a server.
+    /// A client calls an actor.
     fn call(&self, name: &str, number: i64) -> Result<Reply, Refused> {
         let key = Key::new(Kind::of(Sums::NAME), name);
         self.part.call(
@@ -274,7 +275,7 @@ impl Bench {
         )
     }
 
-    /// Describes the next item in the part's inbox.
+    /// Describes the next item in the shard's inbox.
     async fn hears(&self) -> String {
         said(&self.hears_item().await)
     }
@@ -289,7 +290,8 @@ impl Bench {
         item.expect("it was waited for")
     }
 
-    /// Describes the next `count` items in the part's inbox, sorted, since their order is not certain.
+    /// Describes the next `count` items in the shard's inbox, sorted, since their order is not
+    /// deterministic.
     async fn hears_of(&self, count: usize) -> Vec<String> {
         let mut heard = Vec::new();
         while heard.len() < count {
@@ -299,7 +301,7 @@ impl Bench {
         heard
     }
 
-    /// The next item in the part's inbox, if there is one.
+    /// The next item in the shard's inbox, if there is one.
     fn heard(&self) -> Option<ToPart> {
         let mut heard = lock(&self.heard);
         let mut items = Vec::new();
@@ -309,7 +311,7 @@ impl Bench {
     }
 }
 
-/// Queues a call as the part does, and runs the queue.
+/// Queues a call as the shard does, and runs the queue.
 fn give(server: &Arc<dyn Resident>, request: Request) {
     if server.queue(request) {
         Arc::clone(server).run();
@@ -384,8 +386,8 @@ async fn a_call_that_finds_its_server_busy_goes_to_the_part() {
     }
 }
 
-/// Clients and the part call one server at the same time. The server handles one call after the other, and the part must hear
-/// of the outcomes in the same order.
+/// Clients and the shard call one actor concurrently. The actor handles one call at a time, and the
+/// shard must receive the outcomes in the same order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_a_server_did_is_told_in_order_whoever_asked() {
     const CLIENTS: i64 = 4;
@@ -422,7 +424,7 @@ async fn what_a_server_did_is_told_in_order_whoever_asked() {
     }
 }
 
-/// The client gets the answer at once, and the part hears nothing of the call.
+/// The client gets the answer at once, and the shard never sees the call.
 #[tokio::test]
 async fn a_read_of_what_is_backed_up_waits_for_nobody() {
     for is_shared in WAYS {
@@ -441,7 +443,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         let ToPart::Served { server, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
         };
-        // The read needs the part's answer, since the new state is not backed up yet.
+        // The read must go through the shard, since the new state is not replicated yet.
         assert!(matches!(again(), Reply::Later(_)));
         assert_eq!(bench.hears().await, "one 5");
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
@@ -476,8 +478,8 @@ async fn where_too_many_wait_nothing_is_handled() {
     }
 }
 
-/// If the inner handler ran inside of the outer one, the stack could grow without a limit, and one panic could get the report
-/// of the other.
+/// If the inner handler ran nested in the outer one, the stack could grow without bound, and one
+/// panic could get the other's report.
 #[tokio::test]
 async fn a_handler_that_calls_another_server_leaves_the_call_to_the_part() {
     for is_shared in WAYS {

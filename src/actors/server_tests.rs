@@ -1,4 +1,4 @@
-//! What a server remembers of requests that failed.
+//! Tests how an actor deduplicates requests that failed, and how its timers fire.
 
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::protocol::snapshot::{self, Content, SnapshotRef, Timer};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName, RequestId};
 use crate::sync::{Mutex, lock};
 
-/// Calls another server the first time, and counts how often it is called.
+/// Calls another actor the first time, and counts how often it is called.
 struct Asking(AtomicUsize);
 
 impl GenServer for Asking {
@@ -44,10 +44,10 @@ impl GenServer for Asking {
     }
 }
 
-/// Nobody hears of the other servers.
+/// A transport on which every call to another actor is lost.
 #[derive(Default)]
 struct Silence {
-    /// The version that a handler had backed up before it asked.
+    /// The version whose replication a handler awaited before its call.
     backed_up: Mutex<Option<Version>>,
 }
 

@@ -1,5 +1,5 @@
-//! The active actors of a shard. Starts and ends them, decides about restarts, counts their memory, and finds those that may be
-//! passivated.
+//! The active actors of a shard: starts and stops them, applies the restart policy, counts their
+//! memory, and finds candidates for passivation.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -25,25 +25,26 @@ use super::part::PartHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
-/// If more servers than this have failed starts, a tick forgets those that have recovered since.
+/// If more actors than this have failed starts on record, a tick forgets those that have since
+/// recovered.
 const FAILED_STARTS_MAX: usize = 4_096;
 
-/// From so many bytes on, a decoded state is worth dropping after each call while memory is short.
+/// From this size on, a deserialized state is worth dropping after each call while memory is short.
 const FRUGAL_FROM: usize = 64 * 1024;
 
-/// The servers of one part.
+/// The active actors of one shard.
 pub(super) struct Servers {
     shared: Arc<Shared>,
     part: Arc<PartHandle>,
-    /// The part's actor.
+    /// The shard's ractor actor.
     supervisor: ActorCell,
-    /// The servers that have ractor actors, by the ids of these.
+    /// The actors that have a ractor actor, by its id.
     actors: HashMap<ActorId, Arc<Instance>>,
     idle: Idle,
     failed_starts: HashMap<Key, FailedStarts>,
-    /// Servers whose queues a task must run.
+    /// Actors whose queues a task must run.
     runnable: Vec<Arc<dyn Resident>>,
-    /// Whether this node leaves, and its servers have nothing to do any more: see [`retire`](Self::retire).
+    /// Whether this node is leaving and its actors have drained: see [`retire`](Self::retire).
     are_retired: bool,
     /// The memory of the active actors without their slots, and its limit.
     bytes: usize,
@@ -53,12 +54,12 @@ pub(super) struct Servers {
     ticks: u32,
 }
 
-/// A server that may go to rest.
+/// A candidate for passivation.
 pub(super) struct Idler {
     pub(super) key: Key,
-    /// None if its server has ended; its part may still own it.
+    /// None if the actor has ended; its shard may still own it.
     pub(super) gen_: Option<Epoch>,
-    /// Whether its idle time is not over yet: it may go to rest early, since too many servers are awake.
+    /// Whether it is chosen before its idle timeout, because too many actors are active.
     early: bool,
 }
 
@@ -80,13 +81,13 @@ impl Servers {
         }
     }
 
-    /// The server of that generation, if it lives here.
+    /// The actor of that generation, if it is active here.
     pub(super) fn get(&self, key: &Key, gen_: Epoch) -> Option<Arc<dyn Resident>> {
         let server = self.part.residents.get(key.borrowed());
         server.filter(|server| server.instance().gen_ == gen_)
     }
 
-    /// Starts a server from `data`, its backup with the version `ver`.
+    /// Starts an actor from `data`, its backup at version `ver`.
     pub(super) fn start(&mut self, key: Key, gen_: Epoch, data: Blob, ver: u64) {
         if let Some(before) = self.part.residents.get(key.borrowed()) {
             self.stop(before.instance());
@@ -112,7 +113,7 @@ impl Servers {
         self.part.residents.insert(server);
     }
 
-    /// Puts a call into the queue of a server. A task runs the queue when the part's round is over.
+    /// Puts a call into an actor's queue. A task runs the queue after the shard's round.
     pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request, lacks_copy: bool) {
         let server = self.get(key, gen_);
         let server = server.expect("a part gives calls only to servers that it has");
@@ -128,20 +129,22 @@ impl Servers {
         }
     }
 
-    /// Takes the servers whose queues a task must run now.
+    /// Takes the actors whose queues a task must run now.
     pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
         std::mem::take(&mut self.runnable)
     }
 
-    /// Notes that this node leaves, and that no server has a call or can get one. The part then gives its servers up without
-    /// ending them one by one, which would take longer than to hand them over if each has a ractor actor. They end together
-    /// with the part's actor, or with the process if that ends first. Until then nobody reaches them: the part is closed to
-    /// clients, and its engine owns no key.
+    /// Records that this node is leaving, and that no actor has a call or can get one. The shard
+    /// then gives up its actors without stopping them one by one. With a ractor actor for each,
+    /// stopping would take longer than the handover. They end together with the shard's ractor
+    /// actor, or with the process if that exits first. Until then they are unreachable: the shard
+    /// is closed to clients, and its engine owns no key.
     pub(super) fn retire(&mut self) {
         self.are_retired = true;
     }
 
-    /// Ends the server of that generation, if it lives here: the part does not own it any more.
+    /// Stops the actor of that generation, if it is active here, because the shard no longer owns
+    /// it.
     pub(super) fn give_up(&mut self, key: &Key, gen_: Epoch) {
         if !self.are_retired
             && let Some(server) = self.get(key, gen_)
@@ -150,10 +153,10 @@ impl Servers {
         }
     }
 
-    /// Ends a server that lives here.
+    /// Stops an active actor.
     pub(super) fn stop(&mut self, instance: &Arc<Instance>) {
         if let Some(server) = self.part.residents.remove(instance) {
-            // Even if its ractor actor has ended, a handler may still wait.
+            // Even if its ractor actor has ended, a handler may still be suspended.
             server.stop();
             let kind = instance.key.kind();
             let hosted = self.shared.types.get(&kind);
@@ -163,7 +166,7 @@ impl Servers {
         self.idle.ended(&instance.key);
     }
 
-    /// Ends all servers, since the node begins another life.
+    /// Stops all actors, because the node begins a new incarnation.
     pub(super) fn clear(&mut self) {
         self.part.residents.clear();
         self.idle.clear();
@@ -180,12 +183,12 @@ impl Servers {
         self.bytes_max = bytes;
     }
 
-    /// Whether the active actors take more memory than they may.
+    /// Whether the active actors exceed their memory limit.
     pub(super) fn take_too_much(&self) -> bool {
         self.bytes > self.bytes_max && !self.are_retired
     }
 
-    /// Notes the size of the next version of an active actor.
+    /// Records the size of the next version of an active actor.
     pub(super) fn resize(&mut self, instance: &Instance, bytes: usize) {
         self.bytes = self.bytes + bytes - instance.bytes();
         instance.set_bytes(bytes);
@@ -196,12 +199,13 @@ impl Servers {
         self.busy.iter().map(|(kind, count)| (*kind, *count))
     }
 
-    /// How many places the table of active actors has.
+    /// The number of buckets in the table of active actors.
     pub(super) fn places(&self) -> usize {
         self.part.residents.places()
     }
 
-    /// Notes the calls that the actors in these places have had. With an `urgency`, also tells `found` where each should live.
+    /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each
+    /// actor's affinity to `found`.
     pub(super) fn look_at(
         &mut self,
         places: Range<usize>,
@@ -225,19 +229,20 @@ impl Servers {
         });
     }
 
-    /// Takes so many of the actors that were started first, as far as they are idle. The caller passes each one on to
-    /// [`looked_at`](Self::looked_at).
+    /// Takes up to `count` of the actors that were started first, skipping those that are not idle.
+    /// The caller passes each one on to [`looked_at`](Self::looked_at).
     pub(super) fn oldest(&mut self, count: usize) -> Vec<Idler> {
         let keys = self.idle.first(count).into_iter();
         keys.filter_map(|key| self.idler(key, true)).collect()
     }
 
-    /// Handles the end of a ractor actor. Returns the server that the actor belonged to, if any.
+    /// Handles the exit of a ractor actor. Returns the activation that it represented, if any.
     pub(super) fn actor_ended(&mut self, actor: ActorId) -> Option<Arc<Instance>> {
         self.actors.remove(&actor)
     }
 
-    /// Handles the end of a server. Returns when its successor starts, or None if this part itself has ended the server.
+    /// Handles the exit of an actor. Returns the restart decision, or None if the shard itself
+    /// stopped the actor.
     pub(super) fn ended(&mut self, instance: &Arc<Instance>, abnormal: bool) -> Option<Verdict> {
         if instance.has_ended() {
             return None;
@@ -265,8 +270,9 @@ impl Servers {
         starts.exited(now, &policy, exit)
     }
 
-    /// Advances the clock. Returns the servers that may go to rest: those whose idle time is over and, if too many are awake,
-    /// those whose idle time ends next. The caller passes each one on to [`looked_at`](Self::looked_at).
+    /// Advances the clock. Returns the candidates for passivation: the actors whose idle timeout
+    /// has expired and, if too many are active, those whose timeout expires next. The caller passes
+    /// each one on to [`looked_at`](Self::looked_at).
     pub(super) fn tick(&mut self) -> Vec<Idler> {
         let now = Instant::now();
         self.ticks = self.ticks.wrapping_add(1);
@@ -304,7 +310,7 @@ impl Servers {
         Some(Idler { key, gen_, early })
     }
 
-    /// Notes whether the part could put a server to rest. If not, the server gets another try later.
+    /// Records whether the shard could passivate an actor. If not, the actor is retried later.
     pub(super) fn looked_at(&mut self, Idler { key, early, .. }: Idler, rests: bool) {
         if rests {
             self.idle.rests(&key);

@@ -1,4 +1,4 @@
-//! What the actors of one node share: how they reach each other, the network, the clock and the lease.
+//! The state that all tasks of a node share: the inboxes, the network, the clock and the lease.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -38,12 +38,12 @@ use super::rebalancer::Rebalancer;
 use super::tally::Tally;
 use super::writer::Writer;
 
-/// The lane of the membership's messages. The lanes before it belong to the parts of the key space.
+/// The lane of the membership's messages. The lanes before it belong to the shards.
 pub(crate) const CONTROL_LANE: usize = PARTS;
 
-/// One node.
+/// The shared state of one node.
 pub(crate) struct Shared {
-    /// The way to the servers of this node and of others.
+    /// The transport for calls to local and remote actors.
     pub(crate) calls: Arc<dyn Calls>,
     pub(crate) name: NodeName,
     pub(crate) config: Config,
@@ -51,25 +51,27 @@ pub(crate) struct Shared {
     pub(crate) planted: Planted,
     pub(crate) parts: Vec<Arc<PartHandle>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
-    /// How often the membership needs a tick. None in a node that serves alone.
+    /// The tick interval that the membership needs. None on a solo node.
     pub(super) pace: watch::Sender<Option<Duration>>,
     pub(crate) info: watch::Sender<ViewInfo>,
     /// Whether the node refuses requests at the moment. Every request reads this.
     pub(crate) refuses: AtomicBool,
     /// Whether the node is leaving, and takes no new requests. It is never reset.
     pub(crate) leaving: AtomicBool,
-    /// The same, for tasks that wait for it.
+    /// The same flag, for tasks that wait for it.
     pub(super) leaves: watch::Sender<bool>,
     /// The reason of the first internal failure. It stops the node.
     pub(crate) failure: watch::Sender<Option<String>>,
-    /// Clients take turns to list keys, since a part refuses more than a few lists. Half of these are left for clients that gave up.
+    /// Limits concurrent key scans, since a shard refuses more than a few. Half of a shard's limit
+    /// is left for the scans of clients that gave up.
     pub(super) censuses: tokio::sync::Semaphore,
-    /// Held while the servers of this node are listed. Only one list is made at a time, since a list copies all states.
+    /// Held while this node's actors are listed. Only one listing runs at a time, since it copies
+    /// all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
     pub(crate) changes: Changes,
-    /// How far the disks of the members are, and in which epoch.
+    /// The progress of the members' disks, and the epoch that it refers to.
     pub(crate) standings: watch::Sender<(Epoch, Vec<Standing>)>,
-    /// How the rules of the disks want this node to end.
+    /// How the durability protocol wants this node to shut down.
     pub(crate) ending: watch::Sender<Option<Ending>>,
     pub(crate) tally: Tally,
     pub(crate) rebalancer: Mutex<Rebalancer>,
@@ -83,7 +85,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// `calls` must lead to the node that is made here.
+    /// `calls` must lead to the node that is created here.
     pub(crate) fn new(
         calls: Arc<dyn Calls>,
         me: NodeId,
@@ -142,7 +144,7 @@ impl Shared {
         }
     }
 
-    /// The memory of the node.
+    /// The node's memory accounting.
     pub(crate) fn memory(&self) -> &Memory {
         &self.parts[0].this_node.memory
     }
@@ -189,12 +191,12 @@ impl Shared {
         self.net.get()
     }
 
-    /// Gives the node a disk, before its parts start.
+    /// Gives the node a disk writer, before its shards start.
     pub(crate) fn set_writer(&self, writer: Writer) {
         let _ = self.writer.set(writer);
     }
 
-    /// The thread of the disk, if the node has one.
+    /// The disk writer thread, if the node has one.
     pub(crate) fn writer(&self) -> Option<&Writer> {
         self.writer.get()
     }
@@ -204,8 +206,8 @@ impl Shared {
         let _ = self.guardian.set(guardian);
     }
 
-    /// Tells the guardian which nodes to notify when this process ends: the other members of `view`. They then know that this
-    /// life of the node is over.
+    /// Gives the guardian a death notice, and the nodes to send it to when this process exits: the
+    /// other members of `view`. They then know that this incarnation has ended.
     pub(crate) fn bequeath(&self, view: &View) {
         let (Some(guardian), Some(net)) = (self.guardian.get(), self.net()) else {
             return;
@@ -218,14 +220,14 @@ impl Shared {
         }
     }
 
-    /// Dismisses the guardian: the node itself has said that it stops.
+    /// Dismisses the guardian, after the node itself has announced that it stops.
     pub(crate) async fn dismiss_guardian(&self) {
         if let Some(guardian) = self.guardian.get() {
             guardian.dismiss().await;
         }
     }
 
-    /// This life of the node.
+    /// The current incarnation of the node.
     pub(crate) fn me(&self) -> NodeId {
         self.me
             .read()
@@ -237,14 +239,14 @@ impl Shared {
         *self.me.write().unwrap_or_else(PoisonError::into_inner) = me;
     }
 
-    /// Notes that a part no longer waits for a peer's answer.
+    /// Records that a shard no longer waits for a peer's acknowledgement.
     pub(crate) fn give_up(&self, to: &NodeId, part: usize) {
         if let Some(net) = self.net() {
             net.give_up(to, part);
         }
     }
 
-    /// Sends a message of the membership.
+    /// Sends a membership message.
     pub(crate) fn tell(&self, to: &NodeId, msg: &Msg) {
         if let Some(net) = self.net() {
             net.send(to, CONTROL_LANE, Ties::default(), wire::control(msg));
@@ -262,7 +264,7 @@ impl Shared {
         self.tell(of, &Msg::ViewWanted { epoch: Epoch(0) });
     }
 
-    /// Tells the membership how far a part is with its barrier.
+    /// Reports a shard's progress in the barrier to the membership.
     pub(crate) fn progress(&self, part: usize, epoch: Epoch, complete: bool) {
         self.members.push(ToMembers::Progress {
             part,
@@ -271,7 +273,8 @@ impl Shared {
         });
     }
 
-    /// Counts and logs a frame that cannot be decoded. It is dropped from its first unreadable message on.
+    /// Counts and logs a frame that cannot be deserialized. It is dropped from its first unreadable
+    /// message on.
     pub(crate) fn malformed(&self, from: &NodeId, error: &DecodeError) {
         let count = self.net().map_or(1, Net::count_malformed);
         // A flood of such frames must not flood the log.
@@ -293,12 +296,13 @@ impl Shared {
         fail(&self.failure, reason);
     }
 
-    /// Pushes an item into the inbox of every part of the key space.
+    /// Pushes an item into the inbox of every shard.
     pub(crate) fn for_all_parts(&self, mut item: impl FnMut() -> ToPart) {
         self.parts.iter().for_each(|part| part.inbox.push(item()));
     }
 
-    /// Sends each part an item with a port. The future waits until all have answered, or have ended.
+    /// Sends each shard an item with a reply sender. The future waits until every shard has
+    /// answered or ended.
     pub(crate) fn ask_all_parts(
         &self,
         item: fn(oneshot::Sender<()>) -> ToPart,
@@ -317,7 +321,7 @@ impl Shared {
     }
 }
 
-/// Notes the reason of a failure, unless there was an earlier failure.
+/// Records the reason of a failure, unless there was an earlier failure.
 pub(super) fn fail(failure: &watch::Sender<Option<String>>, reason: String) {
     failure.send_if_modified(|first| {
         let is_first = first.is_none();

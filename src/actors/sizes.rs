@@ -1,25 +1,26 @@
-//! Finds the largest state of each actor type in one shard. A write of this node that changes a size counts at once. Copies and states that
-//! have shrunk count when a slow walk through the table has passed them.
+//! Tracks the largest state of each actor type in one shard. A local write that changes a size
+//! counts at once. Backups, and states that have shrunk, count once a slow background scan of the
+//! table has passed them.
 
 use crate::protocol::engine::Engine;
 use crate::protocol::part::TICK_MS;
 use crate::protocol::snapshot;
 use crate::protocol::types::Kind;
 
-/// The walk takes at most five minutes. It is slow because each place costs a cache miss or two.
+/// The scan takes at most five minutes. It is slow because each bucket costs a cache miss or two.
 const WALK_TICKS: usize = (300_000 / TICK_MS) as usize;
 const PLACES_AT_A_TICK_MIN: usize = 8;
 
 /// The sizes that one shard has seen.
 #[derive(Default)]
 pub(super) struct Sizes {
-    /// For each type: the largest state in this walk, and in the walk before. There are few types.
+    /// For each type: the largest state in this scan, and in the previous one. There are few types.
     largest: Vec<(Kind, usize, usize)>,
     next: usize,
 }
 
 impl Sizes {
-    /// Notes the state in an encoded snapshot.
+    /// Records the size of the state in a serialized snapshot.
     #[inline]
     pub(super) fn note(&mut self, kind: Kind, snapshot: &[u8]) {
         let bytes = || snapshot::state(snapshot).map_or(0, <[u8]>::len);
@@ -30,7 +31,8 @@ impl Sizes {
         }
     }
 
-    /// Goes on with the walk. Only the types that `is_hosted` count, since only they have names here and their number is bounded.
+    /// Continues the scan. Only types for which `is_hosted` is true count, since only they have
+    /// names here and their number is bounded.
     pub(super) fn tick(&mut self, engine: &Engine, is_hosted: impl Fn(Kind) -> bool) {
         let places = engine.places();
         let end = places.min(self.next + places.div_ceil(WALK_TICKS).max(PLACES_AT_A_TICK_MIN));

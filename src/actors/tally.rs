@@ -1,4 +1,4 @@
-//! The actors of a node note here what its vitals, its alarms and `wait_safe` need. No rule of the protocol reads this.
+//! Node statistics for the vitals, the alarms and `wait_safe`. No protocol rule reads them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,23 +13,23 @@ use crate::vitals::Alarm;
 use super::journal::{self, End};
 use super::terms;
 
-/// The notes of one node.
+/// The statistics of one node.
 #[derive(Default)]
 pub(crate) struct Tally {
-    /// Empty until somebody wants the calls to be counted.
+    /// Empty until call counting is enabled.
     pub(crate) meters: OnceLock<Meters>,
     pub(crate) joined: AtomicU64,
     pub(crate) lost: AtomicU64,
-    /// How many backups each server should have in the latest view.
+    /// How many backups each actor should have in the latest view.
     pub(crate) backups: AtomicU64,
-    /// Which members of that view were started with other settings.
+    /// Describes the members of that view that were started with a different cluster config.
     pub(crate) other_terms: Mutex<Option<String>>,
-    /// The alarms that have begun, and not ended.
+    /// The active alarms.
     pub(crate) alarms: Mutex<Vec<Alarm>>,
 }
 
 impl Tally {
-    /// Notes what has changed between two views.
+    /// Records the changes between two views.
     pub(super) fn note(&self, before: &View, now: &View, ends: &BTreeMap<NodeId, End>) {
         self.backups.store(now.terms.backups, Relaxed);
         *lock(&self.other_terms) = terms::differences(now);

@@ -1,9 +1,11 @@
-//! The log lines about the [`Terms`]: the settings that all members share. `protocol/members/terms.rs` changes them.
+//! The log lines about the cluster config ([`Terms`]), the settings that all members share.
+//! `protocol/members/terms.rs` changes it.
 
 use crate::protocol::types::{Member, OnPossibleLoss, Terms};
 use crate::protocol::view::View;
 
-/// The news of `now`, the view after `before`. None if the settings in force and those of the members are as they were.
+/// The log line for `now`, the view after `before`. None if neither the config in force nor the
+/// members' configs have changed.
 pub(super) fn news(before: &View, now: &View) -> Option<String> {
     if before.terms != now.terms && before.cluster == now.cluster {
         let (new, old) = (list(now.terms, before.terms), list(before.terms, now.terms));
@@ -14,7 +16,8 @@ pub(super) fn news(before: &View, now: &View) -> Option<String> {
     differences(now).filter(|_| differing(now) != differing(before))
 }
 
-/// Says which members were started with other settings than the cluster has. None if there are none.
+/// Describes the members that were started with a different config than the cluster's. None if
+/// there are none.
 pub(super) fn differences(now: &View) -> Option<String> {
     let others = differing(now);
     if others.is_empty() {
@@ -41,7 +44,7 @@ fn differing(view: &View) -> Vec<&Member> {
     members.filter(|it| it.terms != view.terms).collect()
 }
 
-/// The settings as options that an operator types.
+/// The config as command-line options.
 pub(crate) fn options(terms: Terms) -> [(&'static str, String); 4] {
     let policy = match terms.on_possible_loss {
         OnPossibleLoss::Continue => "continue",

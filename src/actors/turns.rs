@@ -1,23 +1,23 @@
-//! Gives tasks their turns with a server: only one task at a time has the server, and its queued calls are handled in order.
-//! `tests/interleavings.rs` tries all interleavings of a few tasks.
+//! Turn-based concurrency for one actor: only one task at a time holds the actor, and its queued
+//! calls are handled in order. `tests/interleavings.rs` explores all interleavings of a few tasks.
 
 use crate::protocol::engine::Queue;
 use crate::sync::{Mutex, MutexGuard, lock};
 
-/// A server `P` with its queue of calls `C`. While a handler waits for something, it has the server, and `W` stands for the
-/// handler.
+/// An actor `P` with its queue of calls `C`. A suspended handler holds the actor, and `W`
+/// represents that handler.
 pub(crate) struct Turns<P, C, W>(Mutex<State<P, C, W>>);
 
 struct State<P, C, W> {
-    /// None while a task has the server, and after the server has ended.
+    /// None while a task holds the actor, and after the actor has ended.
     server: Option<P>,
     queue: Queue<C>,
     waiting: Option<W>,
     has_ended: bool,
 }
 
-/// What [`Turns::end`] takes out: the server if it was idle, or its handler if that was waiting. There is neither if a task was
-/// running the server: the task still has it, and drops it.
+/// What [`Turns::end`] takes out: the actor if it was idle, or its handler if that was suspended.
+/// Both are None if a task was running the actor: that task still holds it, and drops it.
 pub(crate) struct Left<P, W> {
     pub(crate) server: Option<P>,
     pub(crate) waiting: Option<W>,
@@ -37,15 +37,16 @@ impl<P, C, W> Turns<P, C, W> {
         lock(&self.0)
     }
 
-    /// Takes the server, if it is idle and no call waits for it.
+    /// Takes the actor, if it is idle and its queue is empty.
     pub(crate) fn take_idle(&self) -> Option<P> {
         let mut state = self.state();
         let is_idle = state.queue.is_empty();
         state.server.take_if(|_| is_idle)
     }
 
-    /// Queues a call. Returns whether the caller must have the queue run: the server is idle, and this is the first call in its
-    /// queue. Otherwise another task runs the queue, or is about to. If the server has ended, drops the call.
+    /// Queues a call. Returns whether the caller must have the queue run, which is the case if the
+    /// actor is idle and this is its first queued call. Otherwise another task is running the
+    /// queue, or is about to. If the actor has ended, the call is dropped.
     pub(crate) fn queue(&self, call: C) -> bool {
         let mut state = self.state();
         if state.has_ended {
@@ -55,12 +56,13 @@ impl<P, C, W> Turns<P, C, W> {
         state.server.is_some() && state.queue.len() == 1
     }
 
-    /// Whether such a call is in the queue.
+    /// Whether a matching call is in the queue.
     pub(crate) fn has(&self, is_it: impl FnMut(&C) -> bool) -> bool {
         self.state().queue.iter().any(is_it)
     }
 
-    /// Takes a call out of the queue. `then` gets it under the lock, before anybody takes a later one.
+    /// Removes a call from the queue. `then` receives it under the lock, before any task can take a
+    /// later call.
     pub(crate) fn withdraw(&self, is_it: impl FnMut(&C) -> bool, then: impl FnOnce(C)) {
         let mut state = self.state();
         let at = state.queue.iter().position(is_it);
@@ -69,7 +71,7 @@ impl<P, C, W> Turns<P, C, W> {
         }
     }
 
-    /// Takes the server and its next queued call, if the server is idle and has one.
+    /// Takes the actor and its next queued call, if the actor is idle and has one.
     pub(crate) fn next(&self) -> Option<(P, C)> {
         let mut state = self.state();
         let server = state.server.take()?;
@@ -82,11 +84,11 @@ impl<P, C, W> Turns<P, C, W> {
         }
     }
 
-    /// Puts the server back. Returns whether the caller must have the queue run.
+    /// Puts the actor back. Returns whether the caller must have the queue run.
     pub(crate) fn release(&self, server: P) -> bool {
         let mut state = self.state();
         if state.has_ended {
-            // The lock is released before the server is dropped.
+            // The lock is released before the actor is dropped.
             drop(state);
             return false;
         }
@@ -94,8 +96,9 @@ impl<P, C, W> Turns<P, C, W> {
         !state.queue.is_empty()
     }
 
-    /// Begins the wait of a handler, and notes it. `begin` runs under the lock, so that the wait cannot end before it is noted.
-    /// If the server has ended, returns false and does not call `begin`.
+    /// Records that a handler is suspended. `begin` runs under the lock, so that the handler cannot
+    /// complete before it is recorded. If the actor has ended, returns false and does not call
+    /// `begin`.
     pub(crate) fn wait(&self, begin: impl FnOnce() -> W) -> bool {
         let mut state = self.state();
         if !state.has_ended {
@@ -104,18 +107,18 @@ impl<P, C, W> Turns<P, C, W> {
         !state.has_ended
     }
 
-    /// Ends the wait of a handler. None if the server has ended.
+    /// Records that the suspended handler has completed. None if the actor has ended.
     pub(crate) fn end_wait(&self) -> Option<W> {
         self.state().waiting.take()
     }
 
-    /// Whether the server has something to do.
+    /// Whether the actor is running a handler or has queued calls.
     pub(crate) fn is_busy(&self) -> bool {
         let state = self.state();
         state.server.is_none() || !state.queue.is_empty()
     }
 
-    /// Ends the server, and forgets its queue. None if it has ended before.
+    /// Ends the actor, and drops its queue. None if it had already ended.
     pub(crate) fn end(&self) -> Option<Left<P, W>> {
         let mut state = self.state();
         if std::mem::replace(&mut state.has_ended, true) {

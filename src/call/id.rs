@@ -1,20 +1,22 @@
-//! The ids by which clients mark their calls: the same on every node, whatever compiled it.
+//! Call ids (idempotency keys). A value gives the same id on every node, whichever compiler built
+//! it.
 
 use ring::digest::{Context, SHA256};
 
 use crate::protocol::types::RequestId;
 
-/// The first byte of what is hashed.
+/// The first byte of the hash input, for domain separation.
 const TEXT: u8 = 0;
 const BYTES: u8 = 1;
 const NUMBER: u8 = 2;
 const NEGATIVE: u8 = 3;
 const PAIR: u8 = 4;
 
-/// The id of a call: see [`Server::with_id`](crate::Server::with_id).
+/// The id of a call, used as an idempotency key: see [`Server::with_id`](crate::Server::with_id).
 ///
-/// It is made of text, bytes, whole numbers, or tuples of these. The same value gives the same id on every node, whatever compiled the
-/// program. The type of a number does not count: 5 is 5.
+/// It is made from text, bytes, integers, or tuples of these. The same value gives the same id on
+/// every node, whichever compiler built the application. The type of an integer does not matter: 5
+/// is 5.
 ///
 /// ```
 /// use statekeeper::CallId;
@@ -26,7 +28,7 @@ const PAIR: u8 = 4;
 pub struct CallId(RequestId);
 
 impl CallId {
-    /// Clients may choose parts of an id. So the hash is one for which nobody finds two values.
+    /// Clients may choose pieces of an id, so the hash must be collision-resistant.
     fn of(kind: u8, parts: &[&[u8]]) -> Self {
         let mut hasher = Context::new(&SHA256);
         hasher.update(&[kind]);

@@ -1,7 +1,8 @@
-//! Counts the calls of a node's clients, by server type.
+//! Call metrics: counts and latency histograms for the calls of a node's clients, by actor type.
 //!
-//! A call costs one addition to a counter that its thread mostly has alone. Two looks at the clock would cost three times as much, so
-//! only every eighth call is timed. Whoever asks for the counts adds the stripes up.
+//! A call costs one increment of a striped counter that is mostly private to its thread. Two clock
+//! reads would cost three times as much, so only every eighth call is timed. A reader sums the
+//! stripes.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -11,26 +12,26 @@ use crate::error::{CallError, Outcome};
 use crate::protocol::types::Kind;
 use crate::vitals::CallCounts;
 
-/// The most server types that are counted. Calls of further ones are not.
+/// The most actor types that are counted. Calls to further types are not.
 const TYPES_MAX: usize = 256;
 
-/// Further threads share the stripes of the first ones.
+/// The number of counter stripes. Further threads share the stripes of the first ones.
 const STRIPES: usize = 16;
 
-/// One of so many calls is timed.
+/// Latency sampling: one in this many calls is timed.
 const TIMED_EVERY: u64 = 8;
 
-/// The meters of all types. A type gets its place with its first call.
+/// The meters of all types. A type gets its entry on its first call.
 pub(crate) struct Meters(Box<[OnceLock<Box<Meter>>]>);
 
-/// The meter of one server type.
+/// The meter of one actor type.
 pub(crate) struct Meter {
     kind: Kind,
     name: &'static str,
     stripes: [Stripe; STRIPES],
 }
 
-/// A processor fetches two cache lines at a time.
+/// Aligned against false sharing: a processor fetches two cache lines at a time.
 #[derive(Default)]
 #[repr(align(128))]
 struct Stripe {
@@ -111,7 +112,7 @@ impl Meter {
 }
 
 impl Reading<'_> {
-    /// Notes how the call has ended.
+    /// Records how the call ended.
     pub(crate) fn end(self, error: Option<&CallError>) {
         let Self { stripe, began } = self;
         let failures = match error.map(CallError::outcome) {

@@ -1,4 +1,4 @@
-//! The outcome of a call as it travels: an answer, or the reason why there is none.
+//! The serialized outcome of a call: an answer, or the reason why there is none.
 
 use std::error::Error;
 use std::iter::successors;
@@ -13,35 +13,39 @@ use crate::protocol::types::NodeName;
 
 /// The first byte of an outcome: the answer follows.
 const ANSWERED: u8 = 0;
-/// The reason follows.
+/// The reason for the failure follows.
 const FAILED: u8 = 1;
 
-/// The beginning of a refusal: the answer follows. These bytes are the failure `Failed("refused")`. So a server that has forgotten the
-/// answer, and a node of 0.2.2, both say that the call was not carried out.
+/// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
+/// So an actor that has forgotten the answer, and a node of 0.2.2, both report that the call was
+/// not carried out.
 const REFUSED: &[u8] = b"\x01\x01\x07refused";
 
-/// The most characters of the reason why a handler failed or crashed, since clients can cause long ones.
+/// The length, in characters, to which the reason for a handler's failure or crash is truncated,
+/// since clients can cause long ones.
 pub(crate) const REASON_MAX: usize = 1024;
 
-/// How many causes of an error are looked at.
+/// How many sources of an error are examined.
 const CAUSES_MAX: usize = 100;
 
-/// Why a call has no answer, although its server's node had it. The state did not change, unless the answer was forgotten.
+/// Why a call has no answer, although it reached its actor's node. The state did not change, unless
+/// the answer was forgotten.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum CallFailure {
-    /// The server crashed on it.
+    /// The actor crashed on the call.
     Crashed(Crash),
     /// The handler returned an error.
     Failed(String),
-    /// The call, the answer or the state cannot be written or read.
+    /// The call, the answer or the state cannot be serialized or deserialized.
     Codec(String),
-    /// The call was carried out, and its server has forgotten the answer.
+    /// The call was carried out, but its answer has been evicted from the dedup window.
     Forgotten,
-    /// The handler failed since it could not reach another server.
+    /// The handler failed because it could not reach another actor.
     Passing(Passing),
 }
 
-/// Why a handler could not do its work this time. A retry may succeed, so the server does not remember this.
+/// A transient failure of a handler. A retry may succeed, so the actor does not remember it as the
+/// call's outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Passing {
     Unknown { timeout_ms: u64 },
@@ -82,7 +86,7 @@ impl Passing {
         })
     }
 
-    /// What the client gets.
+    /// The error that the client gets.
     fn error(self) -> CallError {
         match self {
             Self::Unknown { timeout_ms } => CallError::Unknown { timeout_ms },
@@ -101,9 +105,11 @@ impl Passing {
 }
 
 impl CallFailure {
-    /// The failure of a handler that returned this error. `last` is how its last call of another server ended, if that failed.
+    /// The failure for a handler that returned this error. `last` is the error of its last failed
+    /// call to another actor.
     ///
-    /// Some types of errors hide their cause: an `anyhow::Error`, and a transparent one of `thiserror`. They show its text.
+    /// Some error types hide their source, such as `anyhow::Error` and a transparent error of
+    /// `thiserror`. They still include its text, so that is matched instead.
     pub(crate) fn of_handler<'a>(
         error: &'a (dyn Error + 'static),
         last: Option<CallError>,
@@ -119,7 +125,7 @@ impl CallFailure {
     }
 }
 
-/// Writes the outcome of a call that was answered.
+/// Serializes the outcome of a call that was answered.
 pub(crate) fn answered(answer: &impl Serialize) -> Result<Blob, String> {
     encoding::collect(|to| {
         to.push(ANSWERED);
@@ -127,7 +133,7 @@ pub(crate) fn answered(answer: &impl Serialize) -> Result<Blob, String> {
     })
 }
 
-/// Writes the outcome of a call that was refused with this answer.
+/// Serializes the outcome of a call that was refused with this answer.
 pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, String> {
     encoding::collect(|to| {
         to.extend(REFUSED);
@@ -135,19 +141,19 @@ pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, String> {
     })
 }
 
-/// Whether [`refused`] has written the outcome.
+/// Whether [`refused`] produced the outcome.
 pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
     outcome.len() > REFUSED.len() && outcome.starts_with(REFUSED)
 }
 
-/// Writes the outcome of a call that failed.
+/// Serializes the outcome of a call that failed.
 pub(crate) fn failed(failure: &CallFailure) -> Blob {
     let mut bytes = vec![FAILED];
     growing::write(failure, &mut bytes).expect("a failure has a form");
     bytes.into()
 }
 
-/// The reason why there is no answer, if the outcome is one.
+/// The failure in an outcome, if it is one.
 pub(crate) fn failure(outcome: &[u8]) -> Option<CallFailure> {
     match outcome.split_first() {
         Some((&FAILED, reason)) => growing::read(reason).ok(),
@@ -155,7 +161,7 @@ pub(crate) fn failure(outcome: &[u8]) -> Option<CallFailure> {
     }
 }
 
-/// Reads an outcome, up to the encoded answer.
+/// Parses an outcome, and returns the serialized answer.
 pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
     match outcome.split_first() {
         Some((&ANSWERED, answer)) => Ok(answer),

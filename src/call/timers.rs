@@ -1,4 +1,5 @@
-//! The answer to the question for a server's timers. It leaves their calls out, which may be large or secret.
+//! The answer to a request for an actor's timers. It omits their calls, which may be large or
+//! secret.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::clock;
 use crate::info::TimerInfo;
 use crate::protocol::snapshot::Timer;
 
-/// A timer as it travels, with the names of these fields.
+/// A timer in that answer. The field names are serialized, so they must not change.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ListedTimer {
     name: String,

@@ -1,4 +1,5 @@
-//! How much memory the system lets this process have, and how much it takes. Only Linux says so.
+//! Reads the memory limit (cgroup or machine) and the resident size of this process. Both are
+//! available only on Linux.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -6,15 +7,15 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// Names the control groups of this process, one for each hierarchy. Only Linux has this file.
+/// Lists the cgroups of this process, one for each hierarchy. Only Linux has this file.
 const GROUPS: &str = "/proc/self/cgroup";
-/// Where the hierarchies are.
+/// The mount point of the cgroup hierarchies.
 const ROOT: &str = "/sys/fs/cgroup";
 
 /// The smallest budget with which a node starts.
 pub(crate) const BUDGET_MIN: u64 = 64 << 20;
 
-/// Shows a number of bytes in whole MiB, rounded up.
+/// Formats a number of bytes in whole MiB, rounded up.
 pub(crate) struct Mib(pub(crate) u64);
 
 impl fmt::Display for Mib {
@@ -23,7 +24,8 @@ impl fmt::Display for Mib {
     }
 }
 
-/// Reads the resident size of this process. The file stays open, so that a process without free descriptors still knows.
+/// Reads the resident size (RSS) of this process. The file stays open, so that this works even when
+/// file descriptors run out.
 #[derive(Debug)]
 pub(crate) struct Resident(File);
 
@@ -32,7 +34,8 @@ impl Resident {
         File::open("/proc/self/statm").ok().map(Self)
     }
 
-    /// The anonymous memory in bytes. The pages of files do not count, since the kernel can drop them.
+    /// The anonymous memory in bytes. File-backed pages do not count, since the kernel can drop
+    /// them.
     pub(crate) fn bytes(&self) -> Option<u64> {
         let mut line = [0; 160];
         let len = self.0.read_at(&mut line, 0).ok()?;
@@ -60,18 +63,20 @@ fn total_of(meminfo: &str) -> Option<u64> {
     Some(total.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
 
-/// The limit of the container in bytes, as it was when somebody asked first.
+/// The limit of the container in bytes, cached at the first call.
 pub(super) fn limit() -> Option<usize> {
     static LIMIT: OnceLock<Option<usize>> = OnceLock::new();
     *LIMIT.get_or_init(|| limit_of(&fs::read_to_string(GROUPS).ok()?, Path::new(ROOT)))
 }
 
-/// The lowest limit of these groups and those around them. A container may see its own group only, as the root.
+/// The lowest limit of these cgroups and their ancestors. A container may see only its own cgroup,
+/// as the root.
 fn limit_of(groups: &str, root: &Path) -> Option<usize> {
     let of_hierarchy = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
         let (top, files): (_, &[&str]) = if controllers.is_empty() {
-            // Above `memory.high` the kernel throttles a process, so much that its node counts as lost.
+            // Above `memory.high` the kernel throttles a process so much that its node counts as
+            // lost.
             (root.to_owned(), &["memory.max", "memory.high"])
         } else if controllers.split(',').any(|it| it == "memory") {
             (root.join("memory"), &["memory.limit_in_bytes"])
@@ -80,7 +85,7 @@ fn limit_of(groups: &str, root: &Path) -> Option<usize> {
         };
         let own = top.join(group.trim_start_matches('/'));
         let groups = own.ancestors().take_while(|group| group.starts_with(&top));
-        // A group without a limit says "max", or a number beyond all memory.
+        // A cgroup without a limit contains "max", or a number larger than any memory.
         let limit = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
         let files = groups.flat_map(|group| files.iter().map(|file| group.join(file)));
         files.filter_map(limit).min()
@@ -92,7 +97,7 @@ fn limit_of(groups: &str, root: &Path) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// What a process in these groups may have if the system has these files.
+    /// The limit of a process in these cgroups, if the system has these files.
     fn limit(groups: &str, files: &[(&str, &str)]) -> Option<usize> {
         let root = tempfile::tempdir().unwrap();
         for (file, text) in files {

@@ -1,4 +1,4 @@
-//! How a client hears of a server's changes.
+//! The API with which a client subscribes to an actor's changes.
 
 use std::pin::pin;
 
@@ -14,12 +14,14 @@ use crate::error::CallError;
 use super::handle::Server;
 use super::{GenServer, ReplyTo, tries};
 
-/// So many errors `Loop` for one answer are a real circle, not chance.
+/// After this many `Loop` errors for one answer, the deadlock counts as real, not as a chance
+/// collision.
 const LOOPS_MAX: u32 = 10;
 
 impl<G: GenServer> Server<G> {
-    /// The answers to a call: one now, and a new one after each change of the server, whichever nodes are lost meanwhile. The stream
-    /// ends as soon as this node begins to leave, so a web server with open streams stops in time.
+    /// A stream of answers to a call: one now, and a new one after each change of the actor,
+    /// whichever nodes are lost meanwhile. The stream ends as soon as this node begins to leave, so
+    /// a web server with open streams can shut down in time.
     ///
     /// ```no_run
     /// use futures_util::TryStreamExt;
@@ -35,14 +37,15 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
-    /// The stream calls only when it is polled: a slow reader gets one answer for several changes, and nothing piles up. Two answers in
-    /// a row can be equal. The call must change neither state nor timers, or it follows its own changes without end. It has no id.
+    /// The stream calls only when it is polled: changes are coalesced for a slow reader, and
+    /// nothing piles up. Two answers in a row can be equal. The call must change neither state nor
+    /// timers, or it follows its own changes forever. It has no id.
     ///
     /// # Errors
-    /// The stream waits while an error is [temporary](CallError::is_temporary). Any other error is its last item, and so is
-    /// [`CallError::Loop`] after ten tries. A
-    /// [refusal](ReplyTo::refuse) is an answer, so a stream can follow a server that does not exist yet, or no longer. A call that
-    /// replies creates the server, also after a deletion.
+    /// The stream retries while an error is [temporary](CallError::is_temporary). Any other error
+    /// is its last item, and so is [`CallError::Loop`] after ten tries. A
+    /// [refusal](ReplyTo::refuse) is an answer, so a stream can follow an actor that does not exist
+    /// yet, or no longer exists. A call that replies creates the actor, even after a deletion.
     pub fn follow<T: DeserializeOwned + Send + 'static>(
         &self,
         ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
@@ -68,15 +71,19 @@ impl<G: GenServer> Server<G> {
         answers.boxed()
     }
 
-    /// Waits until the server has a later version than `since`, and notes it there. So a loop of this and a call misses no change,
-    /// whichever nodes are lost meanwhile. Several changes may count as one.
+    /// Waits until the actor has a later version than `since`, and stores that version in `since`.
+    /// So a loop of this and a call misses no change, whichever nodes are lost meanwhile. Several
+    /// changes may be coalesced into one.
     ///
-    /// The first wait, with [`Version::default`], ends at once. A server that has moved to another node counts as changed, too.
+    /// The first wait, with [`Version::default`], ends at once. An actor that has moved to another
+    /// node also counts as changed.
     ///
     /// ```no_run
     /// # use statekeeper::{CallError, GenServer, ReplyTo, Server, Version};
-    /// # async fn follow<Room: GenServer>(room: Server<Room>, lines_after: fn(usize, ReplyTo<Vec<String>>) -> Room::Call)
-    /// #     -> Result<(), CallError> {
+    /// # async fn follow<Room: GenServer>(
+    /// #     room: Server<Room>,
+    /// #     lines_after: fn(usize, ReplyTo<Vec<String>>) -> Room::Call,
+    /// # ) -> Result<(), CallError> {
     /// let (mut seen, mut count) = (Version::default(), 0);
     /// loop {
     ///     room.changed(&mut seen).await?;
@@ -89,14 +96,14 @@ impl<G: GenServer> Server<G> {
     /// ```
     ///
     /// # Errors
-    /// The key is no name, or this node leaves. While the node cannot answer, this waits.
+    /// The key is invalid, or this node is leaving. While the node cannot answer, this waits.
     pub async fn changed(&self, since: &mut Version) -> Result<(), CallError> {
         let mut versions = self.calls.versions(self.key()?)?;
         *since = later(&mut versions, *since).await?;
         Ok(())
     }
 
-    /// Makes a call that changes nothing, again after each temporary error.
+    /// Makes a read-only call, and retries it with backoff after each temporary error.
     async fn read<T: DeserializeOwned>(
         &self,
         mut ask: impl FnMut(ReplyTo<T>) -> G::Call,

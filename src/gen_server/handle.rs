@@ -1,4 +1,5 @@
-//! The handle by which clients and handlers call a server.
+//! The handle through which clients and handlers call an actor, with its options: retries,
+//! idempotency, timeout and durability.
 
 use std::fmt;
 use std::hash::Hash;
@@ -27,30 +28,33 @@ use crate::trace::Trace;
 use super::tries::{self, RETRIES_MAX, Tries, UnderWay};
 use super::{Context, GenServer, ReplyTo};
 
-/// One server, wherever it lives. To make this handle costs nothing: nobody is asked. It does not keep its node running.
+/// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
+/// contacted. A handle does not keep its node running.
 pub struct Server<G> {
     pub(super) calls: Arc<dyn Calls>,
     name: SmolStr,
-    /// The id of the client, if it gave one.
+    /// The client's call id, if it gave one.
     once: Option<Arc<Tries>>,
-    /// For how long a call is tried again.
+    /// For how long a call is retried.
     retries: Option<Duration>,
     patience: Option<Duration>,
-    /// Whether an answer waits for the disks.
+    /// Whether calls are durable: an answer waits for the disks.
     is_sure: bool,
-    /// The handler that made this handle.
+    /// The handler that created this handle.
     handler: Option<Arc<Handler>>,
     of: PhantomData<fn(G)>,
 }
 
 impl<G: GenServer> Context<G> {
-    /// Another server, or one of another kind.
+    /// A handle to another actor, of any type.
     ///
-    /// A [`call`](Server::call) leaves when the state that this handler began with is backed up, and does not wait for its end: if the
-    /// handler then fails, the call was carried out all the same. So what must happen in both
-    /// servers or in none is first noted here, and delivered [later](crate::guide::other_servers#what-must-arrive). A call that comes
-    /// back to a server that waits for it fails with [`CallError::Loop`]. A [`cast`](Server::cast) leaves when the state after this
-    /// call is backed up, and does not leave if the handler fails.
+    /// A [`call`](Server::call) is sent once the state that this handler began with is replicated,
+    /// without waiting for the handler to end. If the handler then fails, the call has still been
+    /// carried out. So record an effect that must happen in both actors or in neither here first,
+    /// and deliver it [later](crate::guide::other_servers#what-must-arrive) (the outbox pattern). A
+    /// call that would deadlock, because it returns to an actor that waits for it, fails with
+    /// [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this call is
+    /// replicated, and is not sent if the handler fails.
     pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
         let handler = self.handler.get_or_init(|| {
             let mut waiting = self.waiting.clone();
@@ -80,7 +84,8 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// Calls the server, and waits for its answer. The node that is asked first creates a server that does not exist.
+    /// Calls the actor, and waits for its answer. If the actor does not exist, the first node that
+    /// is asked creates it.
     ///
     /// ```no_run
     /// # use serde::{Deserialize, Serialize};
@@ -93,7 +98,8 @@ impl<G: GenServer> Server<G> {
     /// #     type State = i64;
     /// #     type Call = Call;
     /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-    /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64) -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+    /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64)
+    /// #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
     /// # }
     /// # async fn run(node: Node) -> Result<(), CallError> {
     /// let alice = node.server::<Player>("alice");
@@ -103,8 +109,9 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
-    /// If you drop the future, the call goes on. Await it in the runtime in which the node was started: the handler may run in the
-    /// caller's task, and the tasks that it spawns end with that runtime.
+    /// Dropping the future does not cancel the call. Await it on the runtime in which the node was
+    /// started: the handler may run in the caller's task, and the tasks that it spawns end with
+    /// that runtime.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -120,11 +127,11 @@ impl<G: GenServer> Server<G> {
         self.answer(request).await
     }
 
-    /// Deletes the server with its state and all its backups. Returns false if there is none. Calls that wait for it, and later ones,
-    /// begin a new one.
+    /// Deletes the actor with its state and all its backups. Returns false if it does not exist.
+    /// Queued calls and later ones create a new actor.
     ///
-    /// If the outcome may be unknown, delete with an id, as you would [call](Self::with_id): a first try that comes late could delete
-    /// what was written since.
+    /// If the outcome may be unknown, delete with an id, as you would [call](Self::with_id): a
+    /// first try that arrives late could delete what was written since.
     ///
     /// ```no_run
     /// # use statekeeper::{CallError, GenServer, Node};
@@ -142,8 +149,9 @@ impl<G: GenServer> Server<G> {
         self.answer(request).await
     }
 
-    /// Sends a call that nobody waits for. It is carried out once, or not at all: not if this node or the server's is lost, or
-    /// too many calls wait on one of them, or the server that casts loses its node before its change is backed up.
+    /// Sends a fire-and-forget call, with at-most-once delivery. It may be lost if this node or the
+    /// actor's node is lost, if too many calls are waiting on one of them, or if the casting actor
+    /// loses its node before its change is replicated.
     ///
     /// # Errors
     /// See [`CallError`]. The call was not sent.
@@ -166,7 +174,8 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// The timers of the server, the next one first. A server that does not exist has none, and is not created.
+    /// The actor's timers, the next one first. An actor that does not exist has none, and is not
+    /// created.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -175,7 +184,8 @@ impl<G: GenServer> Server<G> {
         Ok(timers.into_iter().map(ListedTimer::info).collect())
     }
 
-    /// The state of the server, as a call at this moment would find it. A server that does not exist has none, and is not created.
+    /// The actor's state, as a call at this moment would find it. An actor that does not exist has
+    /// none, and is not created.
     ///
     /// # Errors
     /// See [`CallError`]. A node of 0.2.4 or earlier cannot answer this.
@@ -185,7 +195,7 @@ impl<G: GenServer> Server<G> {
         state.transpose().map_err(CallError::Codec)
     }
 
-    /// Asks something that needs no handler, and changes nothing.
+    /// Sends a read-only request that needs no handler.
     async fn look<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
         let server = Self {
             retries: self.retries,
@@ -195,8 +205,9 @@ impl<G: GenServer> Server<G> {
         server.answer(request).await
     }
 
-    /// Calls and deletions through the result are tried again until the server answers, for `time` at most, and are carried out once.
-    /// The end of the time also ends the wait for a try. With zero, there is one try, as without this.
+    /// Calls and deletions through the returned handle are retried until the actor answers, for
+    /// `time` at most, and are deduplicated so that each is carried out once. The deadline also
+    /// ends the wait for a try in progress. With zero there is a single try, which is the default.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -210,26 +221,31 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
-    /// Each call gets a new id, which all its tries share. If your own client may ask again, or if you call from a handler, which may run
-    /// again, give the id yourself: [`with_id`](Self::with_id). See [retries](crate::guide::retries).
+    /// Each call gets a new id, which all its tries share. If your own client may retry, or if you
+    /// call from a handler, which may run again, give the id yourself: [`with_id`](Self::with_id).
+    /// See [retries](crate::guide::retries).
     ///
-    /// Each [temporary](CallError::is_temporary) error leads to another try, after a pause that grows from 10 ms to a second. The tries
-    /// end when this node begins to leave, and after four minutes, since ids count for five. The error's [outcome](CallError::outcome) is
-    /// then that of all tries together. In a handler, [`CallError::Loop`] ends them, too.
+    /// Each [temporary](CallError::is_temporary) error is retried, with exponential backoff from 10
+    /// ms to a second. Retries end when this node begins to leave, and after four minutes, since
+    /// ids are remembered for five. The error's [outcome](CallError::outcome) then covers all tries
+    /// together. In a handler, [`CallError::Loop`] also ends the retries.
     ///
-    /// A server remembers its latest 15,000 ids, and carries a later try out again. So give less `time` than the busiest server needs for
-    /// as many calls with ids: 15 seconds at 1,000 a second.
+    /// An actor's dedup window holds its latest 15,000 ids, and a try whose id has been evicted is
+    /// carried out again. So choose a `time` shorter than the busiest actor needs for that many
+    /// calls with ids: 15 seconds at 1,000 a second.
     #[must_use]
     pub fn retry_for(self, time: Duration) -> Self {
         let retries = Some(time.min(RETRIES_MAX)).filter(|time| !time.is_zero());
         Self { retries, ..self }
     }
 
-    /// Calls through the result are carried out once, however often and on whatever node they are tried with the same `id`. A
-    /// retry gets the answer, or the report of the failure, of the first try.
+    /// Makes calls through the returned handle idempotent. They are carried out once, however often
+    /// and on whichever node they are tried with the same `id`. A retry gets the answer, or the
+    /// failure report, of the first try.
     ///
-    /// An id names an attempt, not a thing: who wants the same thing again needs a new id, or gets the old answer. So make the id
-    /// when the client decides, from the number of his order for example, and keep it until he has an answer.
+    /// An id names an attempt, not a thing: a client that wants the same thing again needs a new
+    /// id, or it gets the old answer. So create the id when the client decides, from an order
+    /// number for example, and keep it until the client has an answer.
     ///
     /// ```no_run
     /// # use statekeeper::{GenServer, Node};
@@ -238,19 +254,23 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
-    /// An id counts for five minutes, also if the server is deleted meanwhile. A server remembers its latest 15,000 ids: fifty calls a
-    /// second. A try that comes later is carried out again. The server keeps its latest 32 answers, and of those above 64 KiB
-    /// only the latest. A retry whose answer is forgotten fails with [`CallError::Answer`], which says that the call was carried out.
+    /// An id is remembered for five minutes, even if the actor is deleted meanwhile. An actor's
+    /// dedup window holds its latest 15,000 ids: fifty calls a second. A try that arrives later is
+    /// carried out again. The actor keeps its latest 32 answers, and of those above 64 KiB only the
+    /// latest. A retry whose answer has been evicted fails with [`CallError::Answer`], which means
+    /// that the call was carried out.
     ///
-    /// After a try with an unknown outcome, a retry through the same handle, or a clone of it, that does not reach the server fails with
-    /// [`CallError::Lost`], since the first try may have counted.
+    /// After a try with an unknown outcome, a retry through the same handle, or a clone of it,
+    /// fails with [`CallError::Lost`] if it does not reach the actor, since the first try may have
+    /// taken effect.
     #[must_use]
     pub fn with_id(self, id: impl Into<CallId>) -> Self {
         self.under(id.into().into())
     }
 
-    /// Like [`with_id`](Self::with_id), for any value that has a hash. Use this only for retries on the same node: the hash of a value
-    /// can differ between nodes that other compilers built, and between types of numbers.
+    /// Like [`with_id`](Self::with_id), for any hashable value. Use this only for retries on the
+    /// same node: the hash of a value can differ between nodes built by different compilers, and
+    /// between integer types.
     #[must_use]
     pub fn once(self, id: impl Hash) -> Self {
         let mut hasher = SipHasher13::new();
@@ -263,7 +283,7 @@ impl<G: GenServer> Server<G> {
         Self { once, ..self }
     }
 
-    /// How long calls through the result wait for their answers, instead of
+    /// Sets the timeout of calls through the returned handle, overriding
     /// [`Config::call_timeout`](crate::config::Config::call_timeout).
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
@@ -271,19 +291,22 @@ impl<G: GenServer> Server<G> {
         Self { patience, ..self }
     }
 
-    /// Calls and deletions through the result are answered only when their outcome is on [disk](crate::guide::disks), at the owner and
-    /// at all keepers. So no power cut takes it back. Calls that wait at the same time share the syncs of the disks.
+    /// Makes calls and deletions through the returned handle durable. They are answered only when
+    /// their outcome is on [disk](crate::guide::disks) at the owner and at all keepers, so it
+    /// survives a power loss. Concurrent calls share their fsyncs (group commit).
     ///
-    /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with [`CallError::Failed`]. While a disk
-    /// is given up, it fails with [`CallError::Suspended`]. Both name the member, and the call is not carried out. If a disk fails
-    /// while the answer waits, the outcome is unknown. The wait for the disks has a [`timeout`](Self::timeout) of its own.
+    /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with
+    /// [`CallError::Failed`]. While a disk is given up, the call fails with
+    /// [`CallError::Suspended`]. Both errors name the member, and the call is not carried out. If a
+    /// disk fails while the answer is waiting, the outcome is unknown. The wait for the disks has a
+    /// separate [`timeout`](Self::timeout).
     #[must_use]
     pub fn sure(self) -> Self {
         let is_sure = true;
         Self { is_sure, ..self }
     }
 
-    /// Whether a call can be sent again safely.
+    /// Whether a call can be retried safely.
     #[cfg(any(feature = "erlang", feature = "http-parts"))]
     pub(crate) fn has_id(&self) -> bool {
         self.once.is_some()
@@ -293,7 +316,8 @@ impl<G: GenServer> Server<G> {
         self.once.as_ref().map(|once| once.id)
     }
 
-    /// The same server, without ids: a read under an id would make a new version, or get an old answer.
+    /// A handle to the same actor, without ids: a read with an id would create a new version, or
+    /// get an old answer.
     pub(super) fn for_reads(&self) -> Self {
         Self {
             once: None,
@@ -308,7 +332,7 @@ impl<G: GenServer> Server<G> {
         Ok(KeyRef::new(Kind::of(G::NAME), &self.name))
     }
 
-    /// Makes a request. `request` gets the id, and the servers that wait for the answer.
+    /// Builds a request. `request` gets the id and the call chain.
     fn request(
         &self,
         request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,
@@ -363,13 +387,14 @@ impl<G: GenServer> Server<G> {
         })
     }
 
-    /// Whether another try can help. A handler in a circle must end, so that the others of the circle can go on.
+    /// Whether a retry can help. A deadlocked handler must end, so that the others in the cycle can
+    /// proceed.
     fn may_pass(&self, error: &CallError) -> bool {
         let is_in_circle = *error == CallError::Loop && call::running().is_some();
         error.is_temporary() && !is_in_circle && !self.calls.is_leaving()
     }
 
-    /// Tries until another try cannot help, or the time is over.
+    /// Retries with backoff until a retry cannot help, or the deadline has passed.
     async fn try_for(
         &self,
         key: KeyRef<'_>,
@@ -400,7 +425,7 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// Gives a request the time and the spans that its handler will see.
+    /// Stamps a request with the time and the spans that its handler will see.
     fn stamped(&self, request: Request, tries: Option<&Tries>) -> Request {
         let now_ms = self.calls.now_ms();
         let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
@@ -411,7 +436,7 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// Makes one try. Returns an outcome that has an answer.
+    /// Makes one try. An `Ok` outcome always has an answer.
     async fn try_once(
         &self,
         key: KeyRef<'_>,

@@ -10,22 +10,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::call;
 use crate::protocol::blob::Blob;
 
-/// Any error of a handler. The operator `?` makes one of every error type.
+/// Any error of a handler. The `?` operator converts every error type to this.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
-/// The way back to the caller. It takes no room in a call: it only says which type the answer has.
+/// The reply address of a call. It has no content, and only declares the type of the answer.
 pub struct ReplyTo<T>(PhantomData<fn(T)>);
 
 impl<T> ReplyTo<T> {
-    /// Nobody waits: for a call that is [cast](crate::Server::cast).
+    /// No caller is waiting. Use this for a call that is [cast](crate::Server::cast).
     pub const NOBODY: Self = Self(PhantomData);
 }
 
 impl<T: Serialize> ReplyTo<T> {
-    /// Answers the caller, once the handler has returned and the state is backed up.
+    /// Answers the caller, once the handler has returned and the state is replicated.
     ///
     /// # Errors
-    /// The answer cannot be written, or is too long.
+    /// The answer cannot be serialized, or is too large.
     pub fn reply(self, answer: &T) -> Result<Answer, BoxError> {
         Ok(Answer {
             outcome: call::answered(answer)?,
@@ -35,14 +35,16 @@ impl<T: Serialize> ReplyTo<T> {
 }
 
 impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
-    /// Answers with `Err(error)`, and takes back what the handler did: the state and the timers are as before, no cast leaves, and a
-    /// server that did not exist does not come into being. Only its calls to other servers stay done.
+    /// Answers with `Err(error)`, and rolls back the handler's changes: the state and the timers
+    /// are as before, no cast is sent, and an actor that did not exist is not created. Only its
+    /// calls to other actors are not undone.
     ///
-    /// The handler must return the result. The next call reads the state from the backup, as after an error. In contrast,
-    /// `reply(&Err(error))` keeps the changes: a count of wrong passwords, for example. See [errors](crate::guide::errors).
+    /// The handler must return the result. The next call reloads the state from the backup, as
+    /// after an error. In contrast, `reply(&Err(error))` keeps the changes: a count of wrong
+    /// passwords, for example. See [errors](crate::guide::errors).
     ///
     /// # Errors
-    /// The answer cannot be written, or is too long.
+    /// The answer cannot be serialized, or is too large.
     pub fn refuse(self, error: E) -> Result<Answer, BoxError> {
         Ok(Answer {
             outcome: call::refused(&Err::<T, E>(error))?,
@@ -50,11 +52,11 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
         })
     }
 
-    /// [Replies](Self::reply) with an `Ok`, and [refuses](Self::refuse) with an `Err`. So the function that makes the result can leave
-    /// with `?` in the middle of a change.
+    /// [Replies](Self::reply) with an `Ok`, and [refuses](Self::refuse) with an `Err`. So the
+    /// function that computes the result can return early with `?` in the middle of a change.
     ///
     /// # Errors
-    /// The answer cannot be written, or is too long.
+    /// The answer cannot be serialized, or is too large.
     pub fn reply_or_refuse(self, result: Result<T, E>) -> Result<Answer, BoxError> {
         match result {
             Ok(_) => self.reply(&result),
@@ -85,7 +87,7 @@ impl<T> Serialize for ReplyTo<T> {
 
 impl<'de, T> Deserialize<'de> for ReplyTo<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        // A later release may write something here.
+        // A later release may serialize something here.
         IgnoredAny::deserialize(from).map(|_| Self::NOBODY)
     }
 }
@@ -104,11 +106,12 @@ impl Answer {
         is_unchanged: false,
     };
 
-    /// Says that the handler has not changed the state. This makes reads of large states fast: otherwise the whole state is
-    /// written after each call, to see whether it has changed.
+    /// Declares that the handler has not changed the state. This makes reads of large states fast:
+    /// otherwise the whole state is serialized after each call, to detect a change.
     ///
-    /// Debug builds check each such answer, and the call fails if the state has changed. Release builds check the 1st, 2nd, 4th,
-    /// 8th … of a server type on a node: a change that nobody notices is backed up only with the next one.
+    /// Debug builds check each such answer, and the call fails if the state has changed. Release
+    /// builds check the 1st, 2nd, 4th, 8th … answer of an actor type on a node. An undetected
+    /// change is replicated only with the next change.
     #[must_use]
     pub fn unchanged(mut self) -> Self {
         self.is_unchanged = true;

@@ -1,4 +1,5 @@
-//! How a handler sets and ends the timers of its server. `protocol/part/schedule.rs` keeps them.
+//! The API with which a handler sets and cancels its actor's timers. `protocol/part/schedule.rs`
+//! stores them.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -14,25 +15,27 @@ use crate::sync::lock;
 
 use super::{BoxError, Context, GenServer};
 
-/// The timer of one name, set or not: see [`Context::timer`].
+/// A named timer, whether set or not: see [`Context::timer`].
 ///
-/// To set or cancel it replaces what the name had before, once the handler has succeeded. To set it fails if the call cannot be written,
-/// or if the name is empty, longer than 255 bytes, or has control characters. No delay is too long: `Duration::MAX` means never.
+/// Setting or cancelling it replaces the previous timer of that name, once the handler has
+/// succeeded. Setting it fails if the call cannot be serialized, or if the name is empty, longer
+/// than 255 bytes, or has control characters. No delay is too long: `Duration::MAX` means never.
 #[must_use = "this only names a timer: set it, or cancel it"]
 pub struct Timer<'a, G> {
     cx: &'a Context<G>,
     name: SmolStr,
 }
 
-/// When a timer rings first.
+/// When a timer first fires.
 enum First {
     After(Duration),
     At(SystemTime),
 }
 
 impl<G: GenServer> Context<G> {
-    /// The timer of this name, by which the server gets a call later. Timers are kept with the state: the call comes wherever the
-    /// server lives then, also after a crash, the loss of its node, or a rest. Nobody gets its answer.
+    /// The timer with this name, which sends the actor a call later. Timers are replicated with the
+    /// state: the call arrives wherever the actor runs then, even after a crash, the loss of its
+    /// node, or passivation. Its answer is discarded.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -46,18 +49,19 @@ impl<G: GenServer> Context<G> {
     /// # }
     /// ```
     ///
-    /// A call that would leave more than [`TIMERS_MAX`](crate::TIMERS_MAX) of them fails, and changes nothing. See
-    /// [timers](crate::guide::timers).
+    /// A call that would leave more than [`TIMERS_MAX`](crate::TIMERS_MAX) timers fails, and
+    /// changes nothing. See [timers](crate::guide::timers).
     pub fn timer(&self, name: impl AsRef<str>) -> Timer<'_, G> {
         let name = SmolStr::new(name);
         Timer { cx: self, name }
     }
 
-    /// Has this server get `call` later, by the one [timer](Self::timer) that has no name. The last call of this function counts, and
-    /// [`cancel_timer`](Self::cancel_timer) ends it. The wait begins at this moment, not at [`now`](Self::now).
+    /// Sends this actor `call` later, using its one unnamed [timer](Self::timer). Each call of this
+    /// function replaces the previous one, and [`cancel_timer`](Self::cancel_timer) cancels it. The
+    /// delay counts from this moment, not from [`now`](Self::now).
     ///
     /// # Errors
-    /// The call cannot be written, or is too long.
+    /// The call cannot be serialized, or is too large.
     pub fn send_after(&self, after: Duration, call: G::Call) -> Result<(), BoxError> {
         let after = clock::ms_of(after);
         let due = self.calls().now_ms().saturating_add(after);
@@ -66,33 +70,36 @@ impl<G: GenServer> Context<G> {
         Ok(())
     }
 
-    /// Ends the timer of [`send_after`](Self::send_after), if there is one, once the handler has succeeded. Timers with names stay.
+    /// Cancels the timer of [`send_after`](Self::send_after), if there is one, once the handler has
+    /// succeeded. Named timers are not affected.
     pub fn cancel_timer(&self) {
         lock(&self.timers).push(TimerChange::Cancel(SmolStr::default()));
     }
 }
 
 impl<G: GenServer> Timer<'_, G> {
-    /// The server gets `call` once, so long after [`Context::now`].
+    /// The actor gets `call` once, `delay` after [`Context::now`].
     pub fn after(self, delay: Duration, call: G::Call) -> Result<(), BoxError> {
         self.set(First::After(delay), None, &call)
     }
 
-    /// The server gets `call` once, at that time. If the time has passed, the timer is due at once.
+    /// The actor gets `call` once, at that time. If the time has passed, the timer is due at once.
     pub fn at(self, time: SystemTime, call: G::Call) -> Result<(), BoxError> {
         self.set(First::At(time), None, &call)
     }
 
-    /// The server gets `call` again and again, first one `period` after [`Context::now`]. The period must not be zero.
+    /// The actor gets `call` periodically, starting one `period` after [`Context::now`]. The period
+    /// must not be zero.
     ///
-    /// The rounds go on if a handler fails or panics. They do not drift: after a late round, the next one is on time, and those
-    /// between the two are left out.
+    /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
+    /// the next one is on schedule, and those missed in between are skipped.
     pub fn every(self, period: Duration, call: G::Call) -> Result<(), BoxError> {
         self.set(First::After(period), Some(period), &call)
     }
 
-    /// Like [`every`](Self::every), with the first round at that time. Rounds in the past are left out: so with
-    /// [`UNIX_EPOCH`](SystemTime::UNIX_EPOCH) and an hour, the call comes at each full hour.
+    /// Like [`every`](Self::every), with the first firing at that time. Firings in the past are
+    /// skipped: so with [`UNIX_EPOCH`](SystemTime::UNIX_EPOCH) and an hour, the call comes at each
+    /// full hour.
     pub fn every_from(
         self,
         first: SystemTime,
@@ -102,17 +109,18 @@ impl<G: GenServer> Timer<'_, G> {
         self.set(First::At(first), Some(period), &call)
     }
 
-    /// Whether the time of the timer has come by [`Context::now`], and its call is still to come. A call can overtake a timer that is due,
-    /// above all after the loss of a node. So ask this where a deadline must hold: a session that has expired must not be prolonged.
+    /// Whether the timer is due by [`Context::now`], but has not fired yet. A call can overtake a
+    /// due timer, especially after the loss of a node. So check this where a deadline must hold: an
+    /// expired session must not be extended.
     ///
-    /// This tells of the timer as it was before this handler.
+    /// This reports the timer as it was before this handler ran.
     pub fn is_due(&self) -> bool {
         self.cx.moment.due.contains(&self.name)
     }
 
-    /// Ends the timer, if it is set. Its call does not come any more, even if it is due already.
+    /// Cancels the timer, if it is set. It will not fire, even if it is already due.
     pub fn cancel(self) {
-        // The empty name is that of `send_after`.
+        // The empty name belongs to the timer of `send_after`.
         if !self.name.is_empty() {
             lock(&self.cx.timers).push(TimerChange::Cancel(self.name));
         }

@@ -1,4 +1,4 @@
-//! Several tries of one call: what they know of each other, and the pauses between them.
+//! Retries of one call: the state that its tries share, and the exponential backoff between them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -7,13 +7,14 @@ use crate::error::{CallError, Outcome};
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::RequestId;
 
-/// The longest time of retries. The last try has a minute to reach a server that still knows the id.
+/// The longest retry period. It leaves the last try a minute to reach an actor that still remembers
+/// the id.
 pub(super) const RETRIES_MAX: Duration = Duration::from_millis(REMEMBERED_MS - 60_000);
 
 const PAUSE_FIRST_MS: u64 = 10;
 const PAUSE_MAX_MS: u64 = 1_000;
 
-/// The tries under one id of a client.
+/// The tries that share one client id.
 pub(super) struct Tries {
     pub(super) id: RequestId,
     /// Whether some try may have been carried out.
@@ -31,7 +32,8 @@ impl Tries {
         }
     }
 
-    /// The time for the next try: the one that a handler may have seen, as long as the id counts.
+    /// The timestamp for the next try: the one that a handler may have seen, as long as the id is
+    /// remembered.
     pub(super) fn time(&self, now_ms: u64) -> u64 {
         let made_ms = self.made_ms.load(Relaxed);
         match made_ms > 0 && now_ms.abs_diff(made_ms) < REMEMBERED_MS {
@@ -40,7 +42,7 @@ impl Tries {
         }
     }
 
-    /// Notes that a try begins, with this time.
+    /// Records that a try begins, with this timestamp.
     pub(super) fn begin(&self, made_ms: u64) -> UnderWay<'_> {
         UnderWay(Some((self, made_ms)))
     }
@@ -49,8 +51,9 @@ impl Tries {
         self.is_open.store(false, Relaxed);
     }
 
-    /// Notes the error of a try, and returns what the client hears. If an earlier try may have been carried out, only the server's own
-    /// last word tells more. `by_server`: the error is an outcome.
+    /// Records the error of a try, and returns the error for the client. If an earlier try may have
+    /// been carried out, only a permanent error from the actor itself resolves the uncertainty.
+    /// `by_server` is whether the error is an outcome from the actor.
     pub(super) fn failed(&self, error: CallError, by_server: bool, made_ms: u64) -> CallError {
         let is_unknown = error.outcome() == Outcome::Unknown;
         if is_unknown || by_server {
@@ -65,7 +68,7 @@ impl Tries {
     }
 }
 
-/// A try without an outcome. If its client drops it, the call goes on, and nobody knows how it ends.
+/// A try in flight. If its client drops it, the call continues, and its outcome is unknown.
 pub(super) struct UnderWay<'a>(Option<(&'a Tries, u64)>);
 
 impl UnderWay<'_> {
@@ -82,7 +85,8 @@ impl Drop for UnderWay<'_> {
     }
 }
 
-/// The pause after so many earlier ones. It doubles up to a limit. Half of it is left to chance, so that clients do not return together.
+/// Exponential backoff: the pause after `before` earlier pauses. It doubles up to a limit. Half of
+/// it is random jitter, so that clients do not retry in lockstep.
 pub(super) fn pause(before: u32, random: u128) -> Duration {
     let half = PAUSE_FIRST_MS
         .saturating_mul(2_u64.saturating_pow(before))

@@ -1,7 +1,8 @@
-//! Begins and ends the alarms of a node, and logs both.
+//! Raises and clears the alarms of a node, and logs both.
 //!
-//! Each alarm has a cause that can be seen at any moment. Some causes are usual for a moment, as when a node joins. Their alarms begin only
-//! when the cause has lasted.
+//! Each alarm has a cause that can be polled at any moment. Some causes are normal for a short
+//! time, as when a node joins. Their alarms are debounced: they are raised only when the cause
+//! persists.
 
 mod limits;
 
@@ -20,26 +21,27 @@ use crate::protocol::types::{Millis, NodeName};
 use crate::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};
 
-/// The target of the lines in the log, for filters.
+/// The log target of these lines, for filters.
 const TARGET: &str = "statekeeper::alarm";
 
-/// How often the causes are looked for while the view stays as it is.
+/// The polling interval for causes while the view is unchanged.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a cause lasts before its alarm begins, if it is usual for a moment.
+/// The debounce delay: how long a cause that is briefly normal must persist before its alarm is
+/// raised.
 const USUAL_MAX: Duration = Duration::from_secs(3);
 
-/// How long a new node may be alone, until its operator has connected it.
+/// The grace period in which a new node may be alone, until its operator has connected it.
 const ALONE_MAX: Duration = Duration::from_secs(60);
 
-/// A disk that works is a second behind at most.
+/// The alarm threshold for disk lag. A working disk is at most a second behind.
 const BEHIND_MAX: Millis = Millis(5_000);
 
-/// The causes that are there, each with the moment at which it was first seen.
+/// The current causes, each with the moment at which it was first seen.
 #[derive(Default)]
 struct Causes(Vec<(Alarm, Instant)>);
 
-/// Keeps the alarms of a node up to date, until it is dropped.
+/// Keeps the alarms of a node up to date, until the future is dropped.
 pub(super) async fn watch(shared: &Shared) -> Infallible {
     let (mut views, mut causes) = (shared.info.subscribe(), Causes::default());
     let (start, mut should_serve) = (Instant::now(), false);
@@ -58,13 +60,13 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
         for Alarm { kind, text, .. } in only_in(&now, &before) {
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
-        // The sender lives in `shared`.
+        // The channel cannot close, because `shared` holds the sender.
         let _ = timeout(LOOK_EVERY, views.changed()).await;
     }
 }
 
 impl Causes {
-    /// Takes the causes that are `seen` now, and returns the alarms.
+    /// Records the causes that are `seen` now, and returns the active alarms.
     fn take(&mut self, seen: Vec<Alarm>, now: Instant) -> Vec<Alarm> {
         let since_first = |mut alarm: Alarm| {
             let first = self.0.iter().find(|(first, _)| first.kind == alarm.kind);
@@ -96,7 +98,7 @@ fn delay(kind: AlarmKind) -> Duration {
     }
 }
 
-/// What is the case, and what to do, if that alarm has a cause now.
+/// The description and the advice for that alarm, if its cause is present now.
 fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) -> Option<String> {
     match kind {
         AlarmKind::NoMajority => match view.status {

@@ -1,4 +1,5 @@
-//! The commands that every node answers at its [door](crate::door), whatever program it runs in.
+//! The built-in commands that every node answers on its [admin socket](crate::door), in any
+//! application.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::vitals::Alarm;
 
 use super::Node;
 
-/// How long `wait_safe` waits until it says what is still missing.
+/// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
@@ -72,8 +73,9 @@ const COMMANDS: [(&str, &str); 18] = [
 ];
 
 impl Node {
-    /// Carries out the commands that every node has; `help` lists them. A program can set a function of its own with
-    /// [`NodeBuilder::commands`](super::NodeBuilder::commands), which can pass other commands on to this one.
+    /// Executes the built-in commands; `help` lists them. An application can set a function of its
+    /// own with [`NodeBuilder::commands`](super::NodeBuilder::commands), and pass the other
+    /// commands on to this one.
     pub async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Run { line, .. } => self.command(&words(&line)).await,
@@ -95,7 +97,8 @@ impl Node {
             }
             ["view"] => {
                 let mut lines = lines(&self.view())?;
-                // Scripts take the state, and all that follows it, for what is wrong.
+                // Insert before the state line: scripts treat that line, and all that follow it, as
+                // the description of what is wrong.
                 let state = lines.iter().position(|line| line.starts_with("state: "));
                 let at = state.unwrap_or_default();
                 lines.splice(at..at, self.disks().iter().map(DiskInfo::to_string));
@@ -212,7 +215,7 @@ impl Node {
         ]
     }
 
-    /// The kind of a server type that some member hosts.
+    /// The `Kind` of an actor type that some member hosts.
     fn kind(&self, server: &str) -> Result<Kind, String> {
         let hosts = self.view().hosts;
         if hosts.contains_key(server) {
@@ -226,7 +229,7 @@ impl Node {
     }
 }
 
-/// The words of a line. A key with spaces stands in double quotes, at the end.
+/// Splits a line into words. A key with spaces is in double quotes, at the end.
 fn words(line: &str) -> Vec<&str> {
     let quoted = line
         .trim_end()

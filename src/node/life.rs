@@ -1,16 +1,19 @@
-//! Ends a node. One task stops it, whatever the reason, and frees its name when nothing of the node is left.
+//! Node shutdown, graceful or after a failure. One task stops the node, whatever the reason, and
+//! frees its name when nothing of the node is left.
 //!
 //! ```text
 //!   Node::leave, or the last Node is dropped ──▶ hand over ──┐
-//!   an internal actor ends ──────────────────────────────────┤
-//!                                                            ▼
-//!                  farewell, network ends, last cut ──▶ departed ──▶ actors end, name free ──▶ stopped
+//!   an internal ractor actor ends ───────────────────────────┤
+//!         ┌──────────────────────────────────────────────────┘
+//!         ▼
+//!   farewell, network closes, last checkpoint ──▶ departed ──▶ actors end, name free ──▶ stopped
 //! ```
 //! Callers only wait for that task. So a caller that gives up changes nothing, and all callers get the same result.
 //!
-//! A node that has *departed* is of no use to the others any more. A program that ends with its node waits for no more than
-//! that: it would take longer to end 200,000 actors than to hand them over. A node that has *stopped* has also ended its actors,
-//! and another one can start in this process.
+//! Once a node has *departed*, the others no longer need it. An application that exits with its
+//! node waits only for that, because stopping 200,000 actors would take longer than handing them
+//! over. A node that has *stopped* has also ended its actors, and another node can start in this
+//! process.
 
 mod disk;
 mod ends;
@@ -38,17 +41,19 @@ use crate::net::registry::Claim;
 use crate::protocol::disks::Ending;
 use crate::protocol::members::{Failure, Memory, Status};
 
-/// How long a node that leaves has for its open requests and then for its data.
+/// The timeout for a leaving node to drain its open requests and then hand over its data.
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);
-/// How much of that the open requests may take.
+/// How much of that time draining the open requests may take.
 const QUIET_MAX: Duration = Duration::from_millis(3_500);
-/// How long a node waits until it has said farewell and its network has ended. What takes longer goes on in the background.
+/// The timeout for saying farewell and closing the network. Anything slower continues in the
+/// background.
 const DEPART_MAX: Duration = Duration::from_secs(1);
-/// The last cut for the disk has the time that the hand-over and the farewell have left, and this much at least.
+/// The last checkpoint gets the time that the handover and the farewell have left, but at least
+/// this much.
 const CLOSE_MIN: Duration = Duration::from_millis(500);
 
-/// How long a node waits for the end of its actors and for destructors of user code. What takes longer goes on in the
-/// background.
+/// The timeout for stopping the actors and running the destructors of user code. Anything slower
+/// continues in the background.
 const END_MAX: Duration = Duration::from_secs(1);
 /// `docker stop` kills a process 10 s after SIGTERM.
 const _: () = assert!(
@@ -59,9 +64,10 @@ const _: () = assert!(
         < 10_000
 );
 
-/// The life of a node, as its handles see it. When this is dropped, the node leaves.
+/// Triggers and observes the shutdown of a node. The node's handles share it. When it is dropped,
+/// the node leaves.
 pub(super) struct Life {
-    /// The parent of the actors that drive the protocol.
+    /// The parent of the ractor actors that drive the protocol.
     pub(super) root: ActorCell,
     leave: Arc<Notify>,
     for_good: Arc<AtomicBool>,
@@ -76,8 +82,8 @@ impl Drop for Life {
 }
 
 impl Life {
-    /// Begins the life of a node; one that listens has a claim to its name. The actors that drive the protocol must become children
-    /// of its root.
+    /// Starts the root ractor actor and the shutdown task. A node that listens has a claim to its
+    /// name. The ractor actors that drive the protocol must become children of the root.
     pub(super) fn begin(
         shared: Arc<Shared>,
         claim: Option<Arc<Claim>>,
@@ -127,7 +133,8 @@ impl Life {
                     claim.leave();
                 }
             }
-            // The door closes before the name is free: after that, the socket could belong to a successor.
+            // Close the admin socket before the name is free: after that, the socket could belong
+            // to a successor.
             if let Some(door) = door.get() {
                 door.close();
             }
@@ -168,14 +175,15 @@ impl Life {
     }
 }
 
-/// Waits for the reason of a node's end.
+/// Waits for the reason why the node ended.
 async fn reason(mut ended: watch::Receiver<Option<Stopped>>) -> Stopped {
     let why = ended.wait_for(Option::is_some).await;
     let why = why.ok().and_then(|why| why.clone());
     why.unwrap_or_else(|| Stopped::Failed("its tokio runtime has ended".to_owned()))
 }
 
-/// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves for good, and since when.
+/// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves
+/// for good, and when the shutdown began.
 async fn run(
     shared: &Shared,
     (asked, drain): (&Notify, Duration),
@@ -214,7 +222,7 @@ async fn run(
     (Stopped::Failed(reason), false, Instant::now())
 }
 
-/// Waits until the node is told to leave, and then for the time `drain` if it has answers to give.
+/// Waits until the node is told to leave, and then for the time `drain` if it is serving.
 async fn drained(shared: &Shared, asked: &Notify, drain: Duration) {
     asked.notified().await;
     shared.drains.store(true, Ordering::Release);
@@ -232,8 +240,8 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if has_members && !for_good && shared.writer().is_some() {
         disk::announce(shared).await;
     }
-    // Without a majority, nobody can agree to the leave or acknowledge the waiting calls. If the others are only slow, as on a
-    // busy machine, they answer within the time after which they would count as lost.
+    // Without a majority, the leave cannot be agreed and the waiting calls cannot be acknowledged.
+    // If the others are only slow, as on a busy machine, they answer within the suspicion timeout.
     let mut info = shared.info.subscribe();
     let answered = async {
         let answered = info.wait_for(|info| info.status != Status::Suspended);
@@ -255,7 +263,7 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     answer.await.unwrap_or(Err(Failure::NotHandedOver))
 }
 
-/// Says farewell if the leave did not, and ends what other nodes see of this one.
+/// Says farewell if the leave did not, and closes the network.
 async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
     if why != Stopped::Left(Ok(())) {
         let (port, said) = oneshot::channel();
@@ -266,20 +274,20 @@ async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
         net.stop().await;
     }
     if matches!(why, Stopped::Left(_)) {
-        // The guardian is dismissed only after a leave. After a failure the others may not know that the node is gone: the
-        // guardian tells them when the process has ended.
+        // Dismiss the guardian only after a leave. After a failure the others may not know that the
+        // node is gone, so the guardian notifies them when the process has exited.
         shared.dismiss_guardian().await;
     }
 }
 
-/// Ends everything that runs for the node. Another node can start in this process afterwards.
+/// Stops everything that runs for the node. Another node can start in this process afterwards.
 async fn end_actors(shared: Arc<Shared>, root: ActorCell) {
     end_tree(&root, END_MAX / 2).await;
     shared.parts.iter().for_each(|part| part.close());
     contain::all_dropped().await;
 }
 
-/// Stops an actor and all actors below it. Waits until they have ended, for `time` at most.
+/// Stops a ractor actor and all its descendants. Waits until they have ended, for `time` at most.
 async fn end_tree(root: &ActorCell, time: Duration) {
     let mut actors = vec![root.clone()];
     let mut next = 0;
@@ -298,8 +306,9 @@ async fn end_tree(root: &ActorCell, time: Duration) {
     let _ = timeout(time, all).await;
 }
 
-/// The top of a node's actor tree. Its children drive the protocol, and live as long as the node. If one of them ends earlier,
-/// by a defect of this crate or because somebody killed it, the node stops: a node that works only in part is worse than none.
+/// The root of a node's supervision tree. Its children drive the protocol, and run as long as the
+/// node. If one of them ends earlier, because of a bug in this crate or because it was killed, the
+/// node stops (fail-stop): a partly working node is worse than none.
 struct Root {
     shared: Arc<Shared>,
 }
@@ -324,7 +333,7 @@ impl Actor for Root {
             SupervisionEvent::ActorTerminated(actor, _, reason) => {
                 (actor, reason.unwrap_or_else(|| "it ended".to_owned()))
             }
-            // Which other events there are depends on ractor's features. None of them is an end.
+            // The other events depend on ractor's features. None of them is an exit.
             _ => return Ok(()),
         };
         self.shared

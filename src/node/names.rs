@@ -1,4 +1,5 @@
-//! The names of a cluster's servers: all, by prefix, page by page, or only their number.
+//! Key scans: lists the keys of a cluster's actors, all or by prefix, as a stream, with pagination,
+//! or as a count.
 
 use std::fmt;
 use std::future::ready;
@@ -16,10 +17,11 @@ use crate::protocol::types::{Key, Kind};
 
 use super::Node;
 
-/// The names of the servers of one kind that begin with a prefix: see [`Node::names`].
+/// The keys of the actors of one type that begin with a prefix: see [`Node::names`].
 ///
-/// No state is read, and no server wakes. A server that exists all the time counts once, whichever nodes are lost meanwhile. There is
-/// no index: for each question, each node looks at all its names, a few thousand at a time, and sends the wanted ones.
+/// No state is read, and no actor is activated. An actor that exists throughout the scan counts
+/// once, whichever nodes are lost meanwhile. There is no index: for each query, each node scans all
+/// its keys, a few thousand at a time, and sends the matching ones.
 ///
 /// # Errors
 /// [`CallError::Key`] if a prefix or a name is longer than 255 bytes, or has control characters. All other errors are
@@ -33,7 +35,8 @@ pub struct Names {
 }
 
 impl Node {
-    /// The servers of the kind `G` in the cluster whose names begin with `prefix`, those at rest too. With `""`, all of them.
+    /// The actors of type `G` in the cluster whose keys begin with `prefix`, including passivated
+    /// ones. With `""`, all of them.
     ///
     /// ```no_run
     /// # use statekeeper::{CallError, GenServer, Node};
@@ -55,8 +58,9 @@ impl Node {
         }
     }
 
-    /// The names of all servers of the kind `G` in the cluster, those at rest too, in no order. One that exists all the time is in
-    /// this stream once. The example needs the crate `futures-util`.
+    /// The keys of all actors of type `G` in the cluster, including passivated ones, in no order.
+    /// An actor that exists throughout the scan appears once. The example needs the crate
+    /// `futures-util`.
     ///
     /// ```no_run
     /// use futures_util::TryStreamExt;
@@ -79,20 +83,21 @@ impl Node {
 }
 
 impl Names {
-    /// How many there are. No name travels for that.
+    /// The number of matching actors. No keys are transferred.
     pub async fn count(&self) -> Result<u64, CallError> {
         Ok(self.first("", 0).await?.count.unwrap_or(0))
     }
 
-    /// The first `limit` names after `after`, sorted by their bytes. Begin with `""`, and go on with the last name of the page before,
-    /// on any node. A page with fewer names is the last one. To go through all names, [`stream`](Self::stream) is much cheaper.
+    /// The first `limit` names after `after`, sorted by their bytes. Begin with `""`, and continue
+    /// with the last name of the previous page, on any node. A page with fewer names is the last
+    /// one. To iterate over all names, [`stream`](Self::stream) is much cheaper.
     pub async fn page(&self, after: &str, limit: usize) -> Result<Vec<String>, CallError> {
         let mut names: Vec<String> = names_of(self.first(after, limit).await?).collect();
         names.sort_unstable();
         Ok(names)
     }
 
-    /// All of them, in no order. The stream ends after an error.
+    /// All matching names, in no order. The stream ends after an error.
     pub fn stream(&self) -> BoxStream<'static, Result<String, CallError>> {
         let ranges = self.ranges(self.selection("", None));
         ranges
@@ -118,7 +123,7 @@ impl Names {
         }
     }
 
-    /// Asks for each range of hashes of each part, one after the other.
+    /// Requests each hash range of each shard, one after the other.
     fn ranges(&self, selection: Selection) -> BoxStream<'static, Result<Page, CallError>> {
         let check = |text: &str| {
             if text.is_empty() {
@@ -159,7 +164,8 @@ impl fmt::Debug for Names {
     }
 }
 
-/// The part and the lowest hash of the range that follows the one that ends before `to`. After the last range, the part is [`PARTS`].
+/// The shard and the lowest hash of the range after the one that ends before `to`. After the last
+/// range, the shard is [`PARTS`].
 pub(super) fn next_range(part: usize, to: u64) -> (usize, u64) {
     match to {
         u64::MAX => (part + 1, 0),

@@ -1,5 +1,5 @@
-//! A platform decides where a node is reached, in which zone it runs, whether it has a disk, how much memory it has, and
-//! how many nodes begin its cluster.
+//! The deployment settings of a node: its advertised address, its zone, its disk, its memory
+//! budget, and how many nodes bootstrap its cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,41 +15,43 @@ use crate::net::names;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
-/// Longer than the pause between two nodes of a usual rolling restart.
+/// The default stabilization delay before rebalancing. It is longer than the pause between two
+/// nodes of a usual rolling restart.
 const REBALANCE_AFTER: Duration = Duration::from_secs(30);
 
-/// The settings of the builder. [`Config`] has no room for them, since programs may list all of its fields.
+/// The settings of the builder. They cannot be added to [`Config`], since applications may list all
+/// of its fields.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Platform {
     /// Where the other nodes reach this one: `HOST` or `HOST:PORT`.
     pub(super) advertise: Option<String>,
     /// The zone of its machine.
     pub(super) zone: String,
-    /// How many nodes begin a cluster; 0 if the list of nodes decides that.
+    /// How many nodes bootstrap a cluster; 0 if the list of nodes decides that.
     pub(super) begin_with: usize,
     pub(super) disk: Disk,
-    /// How long the node goes on answering when it is told to leave.
+    /// How long the node keeps answering after it is told to leave.
     pub(super) drain: Duration,
     /// How long the node waits for stores that are needed. None: until an operator gives them up.
     pub(super) give_up_after: Option<Duration>,
-    /// For tests: how long the node waits for a folder if the others have everything.
+    /// For tests: how long the node waits for a missing store if the others have all the data.
     pub(super) patience: Option<Duration>,
-    /// Without bytes, the system decides.
+    /// If no size is set, the limit of the container or the machine applies.
     pub(super) budget: Budget,
     /// None: after [`REBALANCE_AFTER`].
     pub(super) rebalancing: Option<Rebalancing>,
 }
 
-/// When actors move.
+/// When actors are rebalanced.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Rebalancing {
-    /// When the members have been the same for this long.
+    /// When the membership has been stable for this long.
     After(Duration),
     OnRequest,
 }
 
 impl Platform {
-    /// Checks the values.
+    /// Validates the settings.
     ///
     /// # Errors
     /// [`StartError::Other`].
@@ -73,7 +75,7 @@ impl Platform {
         Err(StartError::Other(wrong))
     }
 
-    /// Lets the calls that wait take at most an eighth of a budget that was set.
+    /// Limits waiting calls to an eighth of the memory budget, if one was set.
     pub(super) fn limit_waiting(&self, config: &mut Config) {
         let eighth = self
             .budget
@@ -98,8 +100,8 @@ impl Platform {
         *lock(&shared.rebalancer) = Rebalancer::new(after, &shared.config.release);
     }
 
-    /// The address that the other nodes dial: the one that the platform tells; else `addr`, where this node listens, or the host of its name
-    /// if it listens on all interfaces.
+    /// The address that other nodes dial: the advertised one if set; else the listen address
+    /// `addr`, or the host in the node's name if it listens on all interfaces.
     pub(super) fn address(&self, name: &NodeName, addr: SocketAddr) -> String {
         if let Some(told) = &self.advertise {
             let has_port = matches!(names::parse_host(told), Ok((_, Some(_))));

@@ -1,4 +1,4 @@
-//! Moves actors on request, and waits for the result.
+//! Rebalances actors on request, and waits for the result.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::sync::lock;
 
 use super::Node;
 
-/// How long a request waits for its result.
+/// The timeout of a rebalancing request.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How long it waits for a cluster in which no actor can move.
+/// The timeout while the cluster is in a state in which no actor can move.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(15);
 
-/// How often it looks at the reports of the members.
+/// The polling interval for the members' reports.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// The result of [`Node::rebalance`].
@@ -34,7 +34,7 @@ pub enum RebalanceError {
     /// A member runs 0.2.8 or earlier.
     #[error("no actor has moved: a member runs a release before 0.2.9; upgrade it, and ask again")]
     OlderRelease,
-    /// A member does not serve, is leaving, or lacks copies.
+    /// A member is not serving, is leaving, or lacks copies.
     #[error(
         "actors move only while all members serve and all copies are in place; see 'view', and ask again after 'wait_safe'"
     )]
@@ -44,7 +44,7 @@ pub enum RebalanceError {
     TimedOut,
 }
 
-/// Ends a request when it is dropped, also if its caller gives up.
+/// Ends a request when it is dropped, even if the caller gives up.
 struct Asking<'a>(&'a Shared);
 
 impl Drop for Asking<'_> {
@@ -56,8 +56,9 @@ impl Drop for Asking<'_> {
 impl Node {
     /// Moves actors now, on all members, and waits until none is left to move: see [placement](crate::guide::placement).
     ///
-    /// It waits neither for a stable membership nor for sustained traffic, and works although automatic
-    /// [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes two seconds at least, and five minutes at most.
+    /// It waits neither for a stable membership nor for sustained traffic, and works even if
+    /// automatic [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes at least two
+    /// seconds, and at most five minutes.
     ///
     /// # Errors
     /// See [`RebalanceError`].

@@ -1,4 +1,4 @@
-//! Collects the numbers of a node when somebody asks for them, here or on another node.
+//! Collects the metrics (vitals) of a node on request, locally or from another node.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -18,11 +18,13 @@ use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
 
-/// The line with which one node asks another for its vitals. The commands of a program never see it.
+/// The command with which one node requests another's vitals. An application's command function
+/// never sees it.
 const QUESTION: &str = "statekeeper:vitals";
 
 impl Node {
-    /// The numbers of this node, for a monitoring system. They are collected now; those of its servers are as of the last tick.
+    /// The metrics of this node, for a monitoring system. They are collected now; the actor counts
+    /// are as of the last tick.
     pub fn vitals(&self) -> Vitals {
         let (shared, tally) = (&self.shared, &self.shared.tally);
         let (view, holdings) = (self.view(), self.holdings());
@@ -66,8 +68,9 @@ impl Node {
         }
     }
 
-    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached, or runs 0.2.4 or earlier. Each question makes a
-    /// connection of its own, and a member that hangs holds it up: give it a timeout.
+    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached, or runs 0.2.4 or
+    /// earlier. Each request opens a connection of its own, and blocks if the member hangs, so use
+    /// a timeout.
     pub async fn vitals_of(&self, member: &NodeName) -> Option<Vitals> {
         if member == self.name() {
             return Some(self.vitals());
@@ -82,13 +85,14 @@ impl Node {
         encoding::read(&BASE64_STANDARD.decode(lines.first()?).ok()?).ok()
     }
 
-    /// From now on the node counts and times the calls of its clients, for [`Vitals::calls`].
+    /// Enables counts and latency histograms for the calls of this node's clients, for
+    /// [`Vitals::calls`].
     pub fn count_calls(&self) {
         self.shared.tally.meters.get_or_init(Meters::new);
     }
 
-    /// Lists the alarms that this node has now, the worst one first. The log tells when each alarm begins and ends. The guide
-    /// has [the list](crate::guide::monitoring#alarms).
+    /// Lists this node's active alarms, the most severe first. The log records when each alarm is
+    /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
     pub fn alarms(&self) -> Vec<Alarm> {
         lock(&self.shared.tally.alarms).clone()
     }
@@ -103,7 +107,7 @@ impl Node {
         Some(Ok(vec![BASE64_STANDARD.encode(bytes)]))
     }
 
-    /// Adds up the holdings of all parts.
+    /// Sums the record counts of all shards.
     pub(super) fn holdings(&self) -> Holdings {
         let parts = self.shared.parts.iter().map(|part| *lock(&part.holdings));
         parts.fold(Holdings::default(), |all, part| Holdings {
@@ -181,7 +185,8 @@ mod tests {
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
-            // Releases up to 0.2.8 write only the first fields, and skip the others when they read.
+            // Releases up to 0.2.8 serialize only the first fields, and skip the others when they
+            // deserialize.
             if let (0, rmpv::Value::Map(fields)) =
                 (vitals.state_max, encoding::read(&bytes).unwrap())
             {
@@ -193,7 +198,7 @@ mod tests {
             }
             bytes
         };
-        // The name of the sample is the question, so that one is recorded, too.
+        // The name of the sample is the request line, so that is recorded too.
         check(
             "vitals",
             &[(QUESTION, vitals), ("with memory", with_memory)],

@@ -1,4 +1,5 @@
-//! The fields of spans as text, in the form of tracing's own log: `request{id=7 user="ann"}:buy{seat=12}`.
+//! Formats the fields of spans as text, as tracing's own log does:
+//! `request{id=7 user="ann"}:buy{seat=12}`.
 
 use std::fmt::{self, Write};
 
@@ -10,20 +11,21 @@ use tracing_subscriber::registry::LookupSpan;
 /// The target of the span in which a handler runs.
 pub(super) const CALL_TARGET: &str = "statekeeper::call";
 
-/// The most bytes of text that go with a call. The end is cut off, since the outermost span usually names the request.
+/// The most bytes of text that are sent with a call. The end is truncated, since the outermost span
+/// usually identifies the request.
 pub(super) const TEXT_BYTES_MAX: usize = 1_024;
 
 /// The most bytes of one value, so that a long one leaves room for the others.
 const VALUE_BYTES_MAX: usize = 256;
 
-/// Ends a text that was cut.
+/// Marks the end of a truncated text.
 const CUT: char = '…';
 
 /// The fields of one span. The subscriber keeps them with the span.
 pub(super) struct Fields {
     /// Whether a handler runs in the span.
     is_call: bool,
-    /// The spans that came with the call of that handler.
+    /// The spans that arrived with that handler's call.
     caller: String,
     /// The latest value of each field.
     values: Vec<(&'static str, String)>,
@@ -38,7 +40,8 @@ impl Fields {
         }
     }
 
-    /// Writes the span. That of a handler continues the text of its caller, so a chain of calls reads from left to right.
+    /// Formats the span. A handler's span continues the text of its caller, so a call chain reads
+    /// from left to right.
     fn write(&self, name: &str, to: &mut impl Write) -> fmt::Result {
         if !self.caller.is_empty() {
             write!(to, "{}:", self.caller)?;
@@ -63,7 +66,8 @@ impl Visit for Fields {
     }
 }
 
-/// The text of a span and of all spans around it, the outermost first. None if the subscriber is no `S`, or does not know the span.
+/// The text of a span and all its ancestors, the outermost first. None if the subscriber is not an
+/// `S`, or does not know the span.
 pub(super) fn text<S>(subscriber: &Dispatch, id: &Id) -> Option<String>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
@@ -83,10 +87,11 @@ where
     }))
 }
 
-/// A text that takes no more when it is full. It reports no error, since a `Debug` of the application may panic at one.
+/// A string that silently truncates when it is full. It reports no error, since an application's
+/// `Debug` may panic on one.
 struct Bounded {
     text: String,
-    /// How many bytes it still takes. None once it was cut.
+    /// How many more bytes fit. None once it was truncated.
     room: Option<usize>,
 }
 
@@ -96,7 +101,7 @@ impl Bounded {
             text: String::new(),
             room: Some(bytes_max - CUT.len_utf8()),
         };
-        // A value that cannot be shown leaves what it has written.
+        // If a value fails to format, keep what it has written so far.
         let _ = write(&mut bounded);
         bounded.text
     }

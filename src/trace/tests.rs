@@ -128,7 +128,7 @@ fn the_trace_of_a_peer_is_only_data() {
     });
 }
 
-/// Panics at one step in the life of a handler's span.
+/// Panics at one step in the lifecycle of a handler's span.
 struct Broken(&'static str);
 
 impl<S: Subscriber> Layer<S> for Broken {

@@ -1,5 +1,5 @@
-//! The name of a call for its span. In MessagePack a variant looks like a text, and a text may be a secret. So the type of the call says
-//! which names there are.
+//! Finds the name of a call for its span. In MessagePack a variant looks like a string, and a
+//! string may be a secret. So only the variant names of the call's type are accepted.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
@@ -7,16 +7,16 @@ use serde::forward_to_deserialize_any;
 
 use crate::encoding;
 
-/// The variant of an encoded call of the type `C`. None if that is no enum.
+/// The variant of a serialized call of type `C`. None if `C` is not an enum.
 pub(super) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
     let name = encoding::variant_name(call)?;
     let mut variants: &[&str] = &[];
-    // This fails in any case.
+    // This always fails.
     let _ = C::deserialize(Probe(&mut variants));
     variants.iter().copied().find(|variant| *variant == name)
 }
 
-/// Has no value, and notes the variants that an enum asks for.
+/// A deserializer without a value, which records the variant names that an enum passes to it.
 struct Probe<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> Deserializer<'de> for Probe<'_> {

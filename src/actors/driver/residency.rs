@@ -1,7 +1,9 @@
-//! Ends the actors of a shard that are idle, that take too much memory, or that move.
+//! Passivates the actors of a shard that are idle, are evicted under memory pressure, or are moving
+//! to another node.
 //!
-//! An actor ends only when the shard has seen all its outcomes. So the driver first closes it to the clients of this node, which then go
-//! through the shard. No handler runs twice for that, and no cast is lost.
+//! An actor is passivated only when the shard has seen all its outcomes. So the driver first closes
+//! it to direct calls, and local clients then go through the shard. As a result, no handler runs
+//! twice and no cast is lost.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -14,12 +16,13 @@ use super::super::instance::Instance;
 use super::super::servers::Idler;
 use super::Driver;
 
-/// The most actors that one round passivates for memory, and how many of them it takes from the wheel at once.
+/// Limits for eviction under memory pressure: the most actors that one round passivates, and how
+/// many it takes from the timing wheel at once.
 const RELIEVED_MAX: usize = 512;
 const RELIEVED_AT_ONCE: usize = 8;
 
 impl Driver {
-    /// Passivates the actors whose time is over, and begins the next moves.
+    /// Passivates the actors whose idle timeout has expired, and begins the next moves.
     pub(super) fn tick_actors(&mut self) {
         for idler in self.servers.tick() {
             self.offer(idler, false);
@@ -53,7 +56,7 @@ impl Driver {
         }
     }
 
-    /// Offers an actor for passivation, unless it has got a call since it was chosen.
+    /// Offers an actor for passivation, unless it has received a call since it was chosen.
     pub(super) fn rest(&mut self, key: &Key, gen_: Epoch) {
         // A move passivates the actor itself.
         if !self.part.engine().is_moving(key) {
@@ -61,7 +64,7 @@ impl Driver {
         }
     }
 
-    /// Passivates the actors that were activated first.
+    /// Evicts actors under memory pressure, starting with those that were activated first.
     #[cold]
     fn relieve(&mut self) {
         let count = self.handle.residents.len().min(RELIEVED_MAX);
@@ -78,7 +81,8 @@ impl Driver {
         }
     }
 
-    /// Offers an actor for passivation. `is_pressed`: whether its memory is needed even if this node has to remain its owner.
+    /// Offers an actor for passivation. `is_pressed` means that its memory is needed even if this
+    /// node must remain its owner.
     fn offer(&mut self, idler: Idler, is_pressed: bool) {
         let key = &idler.key;
         if let Some(gen_) = idler.gen_.or_else(|| self.part.engine().owns(key)) {
@@ -92,14 +96,15 @@ impl Driver {
         self.servers.looked_at(idler, rests);
     }
 
-    /// Completes a move if its actor is idle. Returns whether the move is over, one way or the other.
+    /// Completes a move if its actor is idle. Returns whether the move has ended, with or without
+    /// success.
     fn try_move(&mut self, instance: &Arc<Instance>) -> bool {
         let key = &instance.key;
         if !self.part.engine().is_moving(key) {
             instance.set_open(true);
             return true;
         }
-        // After a crash, a successor may have the key.
+        // After a crash, a later activation may hold the key.
         self.while_closed(key, instance.gen_, Self::passivate);
         if self.part.engine().is_moving(key) {
             return false;
@@ -110,7 +115,8 @@ impl Driver {
         true
     }
 
-    /// Calls `end` if the actor has nothing to do, while no client can give it something.
+    /// Calls `end` if the actor is idle. The actor is closed to direct calls meanwhile, so it stays
+    /// idle.
     fn while_closed(&mut self, key: &Key, gen_: Epoch, end: fn(&mut Self, &Key, Epoch)) {
         let Some(server) = self.servers.get(key, gen_) else {
             return end(self, key, gen_);
@@ -124,7 +130,7 @@ impl Driver {
 
     fn passivate(&mut self, key: &Key, gen_: Epoch) {
         let server = self.servers.get(key, gen_);
-        // Last words copy the whole state, so the cheap questions come first.
+        // The final snapshot copies the whole state, so do the cheap checks first.
         if !self.part.keeps_awake(key)
             && self.part.engine().may_rest(key, gen_)
             && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())

@@ -1,5 +1,5 @@
-//! Decides whether the cluster has the memory for what a request has written. The actor asks before it commits, so a refused write
-//! reaches no keeper.
+//! Memory admission control for one request: decides whether the cluster has the memory for what
+//! the request wrote. The actor checks before it commits, so a refused write reaches no keeper.
 
 use crate::call::{self, CallFailure, Passing};
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
@@ -11,10 +11,11 @@ use super::super::instance::Instance;
 use super::super::part::ThisNode;
 use super::done::Done;
 
-/// A reply up to this size may be remembered without credit. A keeper always has room for that.
+/// A reply up to this size may enter the dedup window without credit. A keeper always has room for
+/// that.
 const SMALL_REPLY: usize = 200;
 
-/// One request at its actor.
+/// The admission check of one request at its actor.
 pub(super) struct Admission<'a> {
     pub(super) instance: &'a Instance,
     pub(super) this_node: &'a ThisNode,
@@ -42,10 +43,12 @@ impl Admission<'_> {
             None if is_write => SLOT_BYTES,
             Some(_) | None => 0,
         };
-        // A read that makes no version counts, too: its reply goes into the record when the actor is passivated.
+        // A read that creates no version counts too: its reply goes into the record when the actor
+        // is passivated.
         let is_remembered = request.has_id() && (makes_version || !is_long(reply.len()));
         let window = match reply.len() {
-            // Small replies count only at the very limit, so that writes that do not grow go on.
+            // Small replies count only when memory is exhausted, so that writes that do not grow
+            // the state can continue.
             len if request.once && memory.is_exhausted() => len + 1,
             len if is_remembered && len > SMALL_REPLY && (memory.is_tight() || is_long(len)) => {
                 backup
@@ -60,8 +63,8 @@ impl Admission<'_> {
         }
     }
 
-    /// The outcome of a request that is not admitted. One that has only read is answered all the same, although its id is not backed up:
-    /// clients that retry give an id to each call.
+    /// The outcome of a request that is not admitted. A read is still answered, although its id is
+    /// not replicated, because clients that retry give every call an id.
     #[cold]
     pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoRoom) -> Ran {
         let (memory, now_ms) = (&self.this_node.memory, || self.this_node.calls.now_ms());

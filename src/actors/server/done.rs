@@ -23,7 +23,8 @@ impl Done {
         }
     }
 
-    /// Whether the request may be handled again without harm. A refused one may not: its late copy could be carried out.
+    /// Whether the request is a read, and so can safely run again. A refused request is not: a late
+    /// duplicate could succeed.
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
         matches!(self.change, Change::None)
             && self.timers.is_empty()

@@ -1,4 +1,5 @@
-//! A server takes the state and the timers of an import. No handler runs, but only what the server's type can read gets in.
+//! Applies the state and the timers of an import to an actor. No handler runs, but only what the
+//! actor type can deserialize is accepted.
 
 use crate::call::{self, CallFailure};
 use crate::encoding;
@@ -11,7 +12,7 @@ use crate::transfer::{Content, SavedTimer};
 
 use super::super::contain::discard;
 
-/// The changes that an import makes. None if the server has a state and keeps it.
+/// The changes that an import makes. None if the actor has a state and keeps it.
 pub(super) fn changes<G: GenServer>(
     backup: &Backup,
     replaces: bool,
@@ -23,7 +24,7 @@ pub(super) fn changes<G: GenServer>(
     let content: Content = growing::read(content).map_err(|_| call::of_another_release())?;
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
-    // The bytes stay as they are: they may have fields that only another release knows.
+    // Keep the bytes unchanged: they may have fields that only another release knows.
     let state = encoding::join_state(content.state_version, &content.state).map_err(unfit)?;
     discard(encoding::read_state::<G::State>(G::VERSION, &state).map_err(unfit)?);
     let cancels = backup

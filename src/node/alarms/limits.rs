@@ -1,4 +1,5 @@
-//! The causes of the alarms about memory and the other limits of a node. Each function says what is the case, and what to do.
+//! The causes of the alarms about memory and the other limits of a node. Each function returns a
+//! description and advice if its cause is present.
 
 use crate::actors::shared::Shared;
 use crate::config::memory::Mib;
@@ -7,10 +8,10 @@ use crate::protocol::PARTS;
 use crate::protocol::memory::{GROW, PASSIVATE};
 use crate::sync::lock;
 
-/// From this percentage of a limit on, its alarm rises.
+/// The alarm threshold, as a percentage of a limit.
 const NEAR: u64 = 80;
 
-/// The same for the size of a state.
+/// The alarm threshold for the size of a state.
 const STATE_NEAR: usize = VALUE_BYTES_MAX / 4 * 3;
 
 const ADVICE: &str = "add a node, give the nodes more memory (--memory-max), or delete actors";

@@ -1,4 +1,4 @@
-//! What the log says when a node starts and when it ends.
+//! The log lines at a node's startup and shutdown.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use crate::log::{info, warn};
 use crate::net::registry::Claim;
 use crate::protocol::types::{NodeName, Terms};
 
-/// The first line: release, address, and the options. The second one tells if the last process of the node was cut off.
+/// Logs the release, the address and the options. A second line reports if the node's previous
+/// process ended without leaving.
 pub(super) fn tell_start(shared: &Shared, platform: &Platform, claim: &Claim) {
     let node = &shared.name;
     let release = env!("CARGO_PKG_VERSION");
@@ -28,7 +29,7 @@ pub(super) fn tell_start(shared: &Shared, platform: &Platform, claim: &Claim) {
     }
 }
 
-/// The last line: whether others have what this node had.
+/// Logs the last line: whether other nodes have this node's data.
 pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
     let node = &shared.name;
     let info = shared.info.borrow().clone();
@@ -43,13 +44,13 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
     let refusing = shared.refusing_members().join(", ");
     let waits_for_folders = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
     match why {
-        // The reason is in the log.
+        // The reason is already in the log.
         Stopped::Failed(_) => {}
         Stopped::Left(Ok(())) if stop_together(shared) => {
             info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
         }
         Stopped::Left(Err(_)) if stop_together(shared) => {}
-        // The disk has told what went wrong.
+        // The disk writer has already logged what went wrong.
         Stopped::Left(Err(_)) if others.is_empty() && shared.writer().is_some() => {}
         Stopped::Left(Ok(())) if others.is_empty() || waits_for_folders => {
             info!(target: TARGET, %node, "this node has left; no other one was there to hand over to");
@@ -74,8 +75,8 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
     }
 }
 
-/// The options that the cluster shares, and those that differ from the defaults, as the node program takes them. Defaults that follow the
-/// memory of a container differ, too.
+/// The cluster config, and the options that differ from the defaults, as flags of the binary.
+/// Defaults that scale with a container's memory also count as different.
 fn in_force(config: &Config, platform: &Platform) -> String {
     let shared = options(Terms {
         lease: config.timings.lease,
@@ -102,7 +103,7 @@ fn in_force(config: &Config, platform: &Platform) -> String {
     texts.join(" ")
 }
 
-/// What the node was told of its platform.
+/// The platform options that were set.
 fn told(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     let begin_with = Some(platform.begin_with).filter(|nodes| *nodes > 0);
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
@@ -126,7 +127,7 @@ fn told(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     given.filter_map(|(name, value)| Some((name, value?)))
 }
 
-/// The options that each node has for itself.
+/// The per-node options.
 fn own(config: &Config) -> [(&'static str, String); 10] {
     let path = |path: &Option<PathBuf>| {
         let path = path.as_ref().map(|path| path.display().to_string());
