@@ -28,5 +28,5 @@ fn drive() -> Res<()> {
         ..Mode::default()
     };
     let options = Options::parse(&pairs::OPTIONS, &["--control"])?;
-    pairs::compare(&options, [false, true].map(mode), "the door")
+    pairs::compare(&options, [false, true].map(mode), "the HTTP API")
 }

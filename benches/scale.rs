@@ -390,7 +390,7 @@ fn laws(rows: &[Row]) {
             continue;
         };
         println!(
-            "\n{change}: seconds of healing = {fixed:.3} + {:.2} us * records moved",
+            "\n{change}: seconds of repair = {fixed:.3} + {:.2} us * records moved",
             each * 1e6
         );
         if let Some((at_0, growth)) = fit(&of(|row| row.view_ms, |row| row.players as f64)) {
@@ -437,7 +437,7 @@ fn draw(file: &str, rows: &[Row]) -> Res<()> {
     let charts = [
         Chart {
             x: "records moved",
-            y: "seconds of healing",
+            y: "seconds of repair",
             lines: lines(|r| r.moved as f64, |r| r.heal_ms / 1e3, by_nodes),
         },
         Chart {

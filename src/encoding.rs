@@ -44,12 +44,10 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
         .with_human_readable();
     value
         .serialize(&mut serializer)
-        .map_err(|error| format!("it cannot be written: {error}"))?;
+        .map_err(|error| format!("it cannot be serialized: {error}"))?;
     // Each level takes at least one byte.
     if to.len() - from > DEPTH_MAX && !is_sound(&to[from..]) {
-        return Err(format!(
-            "it has more than {DEPTH_MAX} values within each other"
-        ));
+        return Err(format!("it has more than {DEPTH_MAX} levels of nesting"));
     }
     Ok(())
 }
@@ -69,7 +67,7 @@ pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
     match again {
         Ok(again) if !is_other(value, &again) => Ok(()),
         Ok(_) | Err(_) => Err(
-            "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; write it as text there"
+            "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there"
                 .to_owned(),
         ),
     }
@@ -87,10 +85,10 @@ fn is_other<T: Serialize>(one: &T, other: &T) -> bool {
 /// Deserializes a value. Trailing bytes are an error.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if !is_sound(bytes) {
-        return Err("it is cut off, has bytes left over, or is nested too deeply".to_owned());
+        return Err("it is truncated, has bytes left over, or is nested too deeply".to_owned());
     }
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
-    T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be read: {error}"))
+    T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be deserialized: {error}"))
 }
 
 /// The variant name of a serialized call that is an enum. Nothing else is read: the contents might
@@ -194,7 +192,7 @@ pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
     match bytes.split_first() {
         Some((&VERSIONED, rest)) => match rest.split_first_chunk() {
             Some((version, state)) => Ok((u32::from_le_bytes(*version), state)),
-            None => Err("it is cut off".to_owned()),
+            None => Err("it is truncated".to_owned()),
         },
         Some(_) | None => Ok((0, bytes)),
     }

@@ -49,7 +49,7 @@ pub enum StartError {
     #[error("timings: {0}")]
     Timings(&'static str),
     /// Too few or too many backups.
-    #[error("a server has 1 to {0} backups; give another number (Config::backups, --backups)")]
+    #[error("an actor has 1 to {0} backups; give another number (Config::backups, --backups)")]
     Backups(usize),
     /// The limit of waiting bytes is too small for the largest call.
     #[error(
@@ -57,7 +57,7 @@ pub enum StartError {
     )]
     Waiting(usize),
     /// Two actor types have the same name, or names with the same hash.
-    #[error("server type {0} is registered twice, or its name collides with another's; rename it")]
+    #[error("actor type {0} is registered twice, or its name collides with another's; rename it")]
     Registered(&'static str),
     /// Another cause, for example a data directory that is not usable.
     #[error("cannot start: {0}")]
@@ -86,7 +86,7 @@ fn failed_text(reason: &str) -> String {
     match reason.starts_with(TOO_LITTLE_MEMORY) {
         true => format!("this node has stopped: {reason}"),
         false => format!(
-            "this node has stopped, its inside failed: {reason}; start it again, the other members have all that was acknowledged"
+            "this node has stopped after an internal failure: {reason}; start it again, the other members have all that was acknowledged"
         ),
     }
 }
@@ -171,10 +171,10 @@ pub(crate) fn waits_for(names: &[NodeName]) -> String {
 #[non_exhaustive]
 pub enum DiskError {
     /// These members have no [disk](crate::NodeBuilder::disk). Nothing was done.
-    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the program, without --no-disk, or --cluster with --keep)", names(.0))]
+    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the binary, without --no-disk, or --cluster with --keep)", names(.0))]
     NoDisk(Vec<NodeName>),
     /// The disks of these members accept no writes. Nothing was done.
-    #[error("the disk takes nothing on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the servers", names(.0))]
+    #[error("the disk accepts no writes on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the actors", names(.0))]
     GivenUp(Vec<NodeName>),
     /// The nodes have stopped, and this one could not write its last changes.
     #[error(
@@ -271,7 +271,7 @@ pub enum CallError {
     /// others. Not carried out. If the actors called each other at the same moment, only one of the
     /// calls fails, and a retry succeeds.
     #[error(
-        "the call would come back to a server that waits for it; try again if they called each other by chance, otherwise use 'cast', or answer first"
+        "deadlock: the call would come back to an actor that waits for it; try again if they called each other by chance, otherwise use 'cast', or answer first"
     )]
     Loop,
     /// The call timed out. It may or may not have been carried out: a retry with the same id is
@@ -303,7 +303,7 @@ pub enum CallError {
     #[error("bad name: {0}")]
     Key(&'static str),
     /// No member of the cluster hosts the actor type. Not carried out.
-    #[error("no node of the cluster hosts this type of server; start one that registers it")]
+    #[error("no node of the cluster hosts this actor type; start one that registers it")]
     NotHosted,
     /// The call or the state cannot be serialized or deserialized, or is larger than
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX). The state did not change.

@@ -27,7 +27,12 @@ pub enum Unanswered {
 
 /// Deserializes a call of that actor type.
 pub fn call_of<G: GenServer>(call: &mut Value) -> Result<G::Call, Unanswered> {
-    let bad = |reason| Unanswered::BadCall(format!("this is no call of '{}': {reason}", G::NAME));
+    let bad = |reason| {
+        Unanswered::BadCall(format!(
+            "this is not a valid call of '{}': {reason}",
+            G::NAME
+        ))
+    };
     read(call).map_err(bad)
 }
 

@@ -122,7 +122,7 @@ mod tests {
                     continue;
                 }
                 files += 1;
-                let folder = page.parent().expect("a folder");
+                let folder = page.parent().expect("a directory");
                 assert!(folder.join(path).exists(), "{}: {link}", page.display());
             }
         }

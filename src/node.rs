@@ -1132,7 +1132,7 @@ impl Node {
 fn warn_if_fatal() {
     if cfg!(panic = "abort") {
         warn!(
-            "this program was built with `panic = \"abort\"`: a panic in a handler ends the whole process, and all servers of this \
+            "this application was built with `panic = \"abort\"`: a panic in a handler ends the whole process, and all actors of this \
              node with it; build it with `panic = \"unwind\"`, and only the call fails"
         );
     }

@@ -100,7 +100,7 @@ pub enum Imported {
 /// Serializes a request, a reply, or the content of an actor.
 pub(crate) fn written(said: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(said, &mut bytes).expect("our own messages have a form");
+    growing::write(said, &mut bytes).expect("our own messages can be serialized");
     bytes
 }
 

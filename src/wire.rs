@@ -125,7 +125,7 @@ impl Header {
 }
 
 /// Why serialization cannot fail.
-const OURS: &str = "our own messages have a form";
+const OURS: &str = "the codec supports all our own messages";
 
 /// The tag before a copy that is neither a Put nor a Hold. No message has this variant index.
 const COPY: u8 = 0x7f;
@@ -221,7 +221,7 @@ impl<'a> Messages<'a> {
         let cut_off = malformed(self.rest, "a whole message");
         let msg = growing::next(&mut self.rest).ok_or(cut_off)?;
         if let [PUT | HOLD, ..] = msg {
-            return read_copy(msg).ok_or(malformed(msg, "a copy of a server with a valid key"));
+            return read_copy(msg).ok_or(malformed(msg, "a copy of an actor with a valid key"));
         }
         let other_copy = msg.strip_prefix(&[COPY]);
         match read_message(other_copy.unwrap_or(msg)) {

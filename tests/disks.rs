@@ -229,7 +229,7 @@ async fn a_timer_that_was_due_while_the_power_was_off_rings_once() -> Res {
 
         // Nobody calls the actor that has the timer.
         let bell = server::<Counter>(&cluster.node(1), &bell);
-        until("the timer rings", async || add(&bell, 0).await != Ok(0)).await;
+        until("the timer fires", async || add(&bell, 0).await != Ok(0)).await;
         if was_in_time {
             let clock = server::<Counter>(&cluster.node(1), "clock");
             assert!(clock.timers().await?.is_empty());
@@ -272,7 +272,7 @@ async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_
         cut_power_and_start(&cluster).await?;
         for key in 0..SERVERS {
             let found = cluster.node(2).whereis::<Counter>(&key.to_string()).await?;
-            assert_eq!(found, None, "server {key}");
+            assert_eq!(found, None, "actor {key}");
         }
     }
     add_to_all::<Counter>(&cluster.node(1), 5, 5).await

@@ -102,7 +102,12 @@ impl Scene {
         let door = door.module("lab", move |_, function, arguments| {
             lab(gate.clone(), function, arguments)
         });
-        scene.door = Some(scene.runtime.block_on(door.open()).expect("a door"));
+        scene.door = Some(
+            scene
+                .runtime
+                .block_on(door.open())
+                .expect("an Erlang listener"),
+        );
         scene
     }
 

@@ -226,7 +226,7 @@ async fn names<const TOGETHER: bool>() -> Res<()> {
     }
     assert_eq!(scene.add("slow", 1).await, Ok(7), "who exists goes on");
     scene.rests("slow").await?;
-    assert_eq!(scene.add("slow", 1).await, Ok(8), "also from rest");
+    assert_eq!(scene.add("slow", 1).await, Ok(8), "also after passivation");
     assert!(node.delete::<Slow<TOGETHER>>("slow").await?);
     assert!(!node.delete::<Slow<TOGETHER>>("slow").await?);
     assert_eq!(scene.add("slow", 1).await, nobody("slow"));

@@ -88,7 +88,7 @@ struct Door(SocketAddr);
 
 impl Door {
     fn open(runtime: &Runtime, node: &Node, options: impl FnOnce(Http) -> Http) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write_token(&dir.path().join("token"));
         let token = Token::read_or_create(dir.path().join("token")).expect("a token");
         let door = options(Http::new(node, token).expose::<Account>());

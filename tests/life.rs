@@ -511,7 +511,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert_eq!(add(&node, "slow").await, Ok(sum + 1));
             let unborn = node.server::<Hostile>("unborn");
             assert!(unborn.call(Attack::Error).await.is_err());
-            let door = statekeeper::door::Attached::to("a", None).expect("a door");
+            let door = statekeeper::door::Attached::to("a", None).expect("an admin socket");
             let asked = statekeeper::door::Question::Run {
                 line: "x".to_owned(),
                 person: false,

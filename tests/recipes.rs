@@ -232,7 +232,7 @@ async fn find<G: GenServer, T: DeserializeOwned + fmt::Debug>(
         let found = found.expect("it was just called");
         let place = |name: &NodeName| (0..=FRONT).find(|it| format!("node{it}") == name.short());
         let places = [found.node.as_ref(), found.keepers.first()];
-        let places = places.map(|name| name.and_then(place).expect("it is awake"));
+        let places = places.map(|name| name.and_then(place).expect("it is active"));
         if is_wanted(places) {
             return (key, places);
         }

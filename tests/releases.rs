@@ -35,7 +35,7 @@ pub(crate) static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
     let records = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire");
     if !records.join(version).exists() {
         say(&format!(
-            "\nNodes of release {version} do not understand today's: today's program plays the release before.\n\n"
+            "\nNodes of release {version} do not understand today's: today's binary stands in for the previous release.\n\n"
         ));
         return today;
     }
@@ -61,7 +61,7 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
         dir.join("sources.tar"),
         dir.join("target"),
     );
-    fs::create_dir_all(&sources).expect("a folder for the sources");
+    fs::create_dir_all(&sources).expect("a directory for the sources");
     let mut git = Command::new("git");
     git.current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["archive", commit, "--output"])

@@ -26,10 +26,10 @@ const CASES: [&str; 11] = [
     "casts of handlers",
     "handlers held back",
     "handlers that waited in vain",
-    "news heard by servers",
-    "timers rung",
-    "timers condemned",
-    "changes told in calm times",
+    "reports received by actors",
+    "timers fired",
+    "timers quarantined",
+    "changes notified in quiescent periods",
     "hints at the owner",
     "hints at another member",
     "hints at a node that is gone",
@@ -38,16 +38,16 @@ const CASE_SEEDS: u64 = 6_000;
 
 /// The same for the runs with disks.
 const DISK_CASES: [&str; 10] = [
-    "folders that count",
-    "folders that do not count",
-    "survivors that go on from disks",
-    "folders lost",
-    "folders swapped for old copies",
+    "stores that count",
+    "stores that do not count",
+    "survivors that recover from disks",
+    "stores lost",
+    "stores swapped for old copies",
     "full disks",
-    "sure answers",
-    "rewrites",
+    "durable answers",
+    "compactions",
     "previous stores merged",
-    "deleted servers forgotten",
+    "tombstones dropped",
 ];
 const DISK_SEEDS: u64 = 400;
 
@@ -56,7 +56,7 @@ const OUTAGE_CASES: [&str; 8] = [
     "reads in an outage",
     "calls of unavailable keys",
     "deaths at the return",
-    "power cuts",
+    "power losses",
     "stores that stay away",
     "missing nodes forgotten",
     "losses accepted",
@@ -68,9 +68,9 @@ const OUTAGE_SEEDS: u64 = 150;
 const MOVE_CASES: [&str; 5] = [
     "moves",
     "moves that wait",
-    "timers rung",
-    "news heard by servers",
-    "changes told in calm times",
+    "timers fired",
+    "reports received by actors",
+    "changes notified in quiescent periods",
 ];
 const MOVE_SEEDS: u64 = 200;
 

@@ -32,7 +32,7 @@ pub(super) fn spawn(part: Arc<PartHandle>, casts: Vec<Cast>) {
 pub(super) fn report_dropped(part: &PartHandle, key: &Key) {
     if let Some(suppressed) = part.this_node.throttles.casts.pass() {
         let (node, key) = (&part.this_node.name, one_line(key.name()));
-        warn!(%node, %key, suppressed, "casts of this server are dropped: too many wait for keepers that do not acknowledge");
+        warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for keepers that do not acknowledge");
     }
 }
 

@@ -124,7 +124,7 @@ impl Shared {
 
     /// The crash report for a quarantined poison message, if no other node is left to produce it.
     fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
-        let kind = self.types.get(&key.kind()).map_or("server", |it| it.name());
+        let kind = self.types.get(&key.kind()).map_or("actor", |it| it.name());
         let condemned = request.condemned().unwrap_or_default();
         condemned::report(&self.name, kind, key.name(), condemned)
     }

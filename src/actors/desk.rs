@@ -157,7 +157,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
         let was_given_up = before.iter().any(|it| it.node == *node && it.is_given_up);
         match (was_given_up, is_given_up) {
             (false, true) => {
-                warn!(target: TARGET, node = %shared.name, "the disk of {node} has taken nothing for 10 s, and its log says why: answers go on; after a stop of all, {node} counts as missing unless it has caught up")
+                warn!(target: TARGET, node = %shared.name, "the disk of {node} has accepted no writes for 10 s, and its log says why: calls are still answered; after a full shutdown, {node} counts as missing unless it has caught up")
             }
             (true, false) => {
                 unlinked::end_wait(shared.name.as_str(), node.as_str());
@@ -191,13 +191,13 @@ fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, 
         return warn!(target: TARGET, node = %shared.name, "{text}; {own}");
     };
     let servers: u64 = servers.values().sum();
-    text += &format!("; this node has read {servers} servers");
+    text += &format!("; this node has read {servers} actors");
     match contents.written_ms.filter(|_| !contents.was_closed) {
         None => {
             info!(target: TARGET, node = %shared.name, "{text}, and had written everything when it stopped")
         }
         Some(ms) => {
-            warn!(target: TARGET, node = %shared.name, "{text}, and was cut off: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
+            warn!(target: TARGET, node = %shared.name, "{text}, and did not shut down cleanly: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
         }
     }
 }
@@ -210,7 +210,7 @@ fn tell_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
         if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
             let hash = format!("#{:08x}", kind.0);
             let name = one_line(names.get(kind).copied().unwrap_or(&hash));
-            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} servers of it, and 'export' writes them");
+            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} actors of it, and 'export' writes them");
         }
     }
 }

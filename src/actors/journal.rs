@@ -75,7 +75,7 @@ fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
                 "the disks of {list} are given up; the actors that only they had begin anew"
             ),
             (false, false) if is_new => format!(
-                "{list} vanished at once, and with them each server that had its owner and all its backups there"
+                "{list} vanished at once, and with them each actor that had its owner and all its backups there"
             ),
             (false, false) | (true, true) => continue,
         };
@@ -119,14 +119,14 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         return begins.then(|| Line::News("this node answers requests".to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
-        let text = "this node answers nobody: the cluster waits for the folders of the lost nodes, and reads them";
+        let text = "this node answers nobody: the cluster waits for the stores of the lost nodes, and reads them";
         return Some(Line::Trouble(text.to_owned()));
     }
     if now.status == before.status {
         return None;
     }
     let why = match now.status {
-        Status::Suspended if now.waiting_for.is_empty() => "it waits for its lease, or for the disks after a start of all".to_owned(),
+        Status::Suspended if now.waiting_for.is_empty() => "it waits for its lease, or for the disks after a cold start".to_owned(),
         Status::Suspended => format!(
             "it has no majority, and waits for {}",
             names(&now.waiting_for)

@@ -396,14 +396,14 @@ impl MembersActor {
                 Effect::Refused { from, reason } => self.shared.refused(&from, &reason),
                 Effect::Founded { former: None } => {
                     info!(target: journal::TARGET, node = %self.shared.name,
-                        "founds a cluster, which begins empty");
+                        "bootstraps a cluster, which begins empty");
                     self.warn_of_unused_stores();
                 }
                 Effect::Founded {
                     former: Some(epoch),
                 } => {
                     warn!(target: journal::TARGET, node = %self.shared.name, epoch = epoch.0,
-                        "founds a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
+                        "bootstraps a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
                     self.warn_of_unused_stores();
                 }
                 Effect::Left => {
@@ -769,7 +769,7 @@ mod tests {
         }
         shared.members.bind(actor);
         let has_gone_on = || shared.me().incarnation > 1;
-        until("it takes the next life", has_gone_on).await;
+        until("it takes the next incarnation", has_gone_on).await;
         assert_eq!(shared.me().incarnation, now + 1);
     }
 

@@ -250,6 +250,6 @@ impl PartHandle {
 
 impl fmt::Debug for PartHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Part").finish_non_exhaustive()
+        f.debug_struct("Shard").finish_non_exhaustive()
     }
 }

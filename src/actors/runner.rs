@@ -58,7 +58,7 @@ impl Runner {
     fn run<R>(self: &Arc<Self>, usage: impl FnOnce(&mut Driver) -> R) -> Result<R, &'static str> {
         let result = {
             let mut driver = lock(&self.driver);
-            let driver = driver.as_mut().ok_or("the driver of the part panicked")?;
+            let driver = driver.as_mut().ok_or("the driver of the shard panicked")?;
             let result = usage(driver);
             self.add_runnable(driver);
             result

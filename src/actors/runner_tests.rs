@@ -180,7 +180,7 @@ async fn a_panic_of_the_driver_ends_the_parts_actor_and_nobody_waits() {
     assert_eq!(killed.await, Ok(true));
     let has_ended = || actor.get_status() == ActorStatus::Stopped;
     until("the actor has ended", has_ended).await;
-    until("the part has ended", || part.inbox.is_closed()).await;
+    until("the shard has ended", || part.inbox.is_closed()).await;
     let refused = part.call(
         key("one").borrowed(),
         request(),
@@ -213,7 +213,7 @@ async fn server_of(part: &Arc<PartHandle>) -> Key {
     part.inbox.push(ToPart::Install { view, left });
     let _reply = part.call(key.borrowed(), request(), Client::new(Duration::MAX, false));
     let is_here = || part.residents.get_open(key.borrowed()).is_some();
-    until("it lives here", is_here).await;
+    until("it is active here", is_here).await;
     key
 }
 
@@ -242,7 +242,7 @@ async fn what_a_server_did_that_has_ended_does_not_count() {
         queued: part.load.queue(request().weight()),
     });
     let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
-    until("its successor lives here", successor).await;
+    until("its next activation runs here", successor).await;
 }
 
 #[tokio::test]

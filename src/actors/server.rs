@@ -223,7 +223,7 @@ impl<G: GenServer> AwakeServer<G> {
             });
         }
         let Content::Live(live) = &mut self.content else {
-            unreachable!("it was just born");
+            unreachable!("it was just decoded");
         };
         if let Some(retry) = live.backup.of_retry(request) {
             return (of_retry(retry), Vec::new());

@@ -84,7 +84,7 @@ impl<G: GenServer> ServerSlot<G> {
             let actor =
                 ractor::ActorRuntime::spawn_linked_instant(None, ServerActor, (), supervisor);
             actor
-                .expect("an actor without a name has an id of its own")
+                .expect("a ractor actor without a name has an id of its own")
                 .0
         });
         Arc::new(Self {
@@ -439,7 +439,7 @@ impl Actor for ServerActor {
         Crashed: Crashed,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        Err("the server crashed, or was killed".into())
+        Err("the actor crashed, or was killed".into())
     }
 }
 

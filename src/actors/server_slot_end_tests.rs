@@ -60,7 +60,7 @@ async fn where_the_part_has_ended_nobody_waits() {
         let _server = bench.server("one");
         bench.part.inbox.close();
         let Ok(Reply::Later(wait)) = bench.call("one", 1) else {
-            unreachable!("its server is there");
+            unreachable!("its actor is there");
         };
         assert!(wait.answer().await.is_none());
         assert!(matches!(bench.call("nobody", 1), Err(Refused::Closed)));

@@ -173,7 +173,7 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(actor, _) = event {
             let server = lock(&self.actors).remove(&actor.get_id());
-            let server = server.expect("only the actors of servers fail");
+            let server = server.expect("only the ractor actors of actors fail");
             self.part.inbox.push(ToPart::Ended(server));
         }
         Ok(())
@@ -282,7 +282,7 @@ impl Bench {
 
     async fn hears_item(&self) -> ToPart {
         let mut item = None;
-        until("the part hears something", || {
+        until("the shard receives an item", || {
             item = self.heard();
             item.is_some()
         })

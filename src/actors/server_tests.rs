@@ -103,7 +103,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
         let served = server.serve(&instance, &this_node, &request).await;
         let Ran::Done { reply, .. } = served.ran else {
-            panic!("the server knows");
+            panic!("the actor knows the outcome");
         };
         heard.push(call::read_outcome(&reply).map(encoding::read::<usize>));
     }
@@ -204,7 +204,7 @@ async fn timers_of_one_moment_ring_each_other_and_wait_for_no_tick() {
     while let Some(request) = next {
         let mut served = server.serve(&instance, &this_node, &request).await;
         let again = server.serve(&instance, &this_node, &request).await;
-        assert!(again.casts.is_empty(), "the home has rung it, too");
+        assert!(again.casts.is_empty(), "the home has fired it, too");
         versions.push(again.ver);
         next = served.casts.pop().map(|cast| cast.request);
     }

@@ -94,7 +94,7 @@ impl Servers {
         }
         self.idle.started(&key);
         let hosted = self.shared.types.get(&key.kind());
-        let hosted = hosted.expect("a part owns only what its node hosts");
+        let hosted = hosted.expect("a shard owns only what its node hosts");
         self.bytes += hosted.active_bytes() + data.len();
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
@@ -116,7 +116,7 @@ impl Servers {
     /// Puts a call into an actor's queue. A task runs the queue after the shard's round.
     pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request, lacks_copy: bool) {
         let server = self.get(key, gen_);
-        let server = server.expect("a part gives calls only to servers that it has");
+        let server = server.expect("a shard gives calls only to its active actors");
         server.instance().set_lacks_copy(lacks_copy);
         // An actor that has moved here counts as busy at once, or its former owner would send more actors.
         if call::is_arrival(&request) {

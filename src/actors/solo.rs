@@ -124,7 +124,7 @@ impl SoloActor {
                 };
                 self.install(s, s.view.clone().with_restored(restored));
             }
-            Some(folder) if folder.is_read.is_some() => return Err("its folder cannot be read"),
+            Some(folder) if folder.is_read.is_some() => return Err("its store cannot be read"),
             Some(_) | None => {}
         }
         if s.complete == PARTS {

@@ -264,7 +264,7 @@ impl Thread {
         self.play_faults()?;
         if self.store.look_at_files()? {
             let dir = self.store.place().dir().display();
-            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the rest aside, and writes all its records again");
+            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again");
         }
         self.clear()?;
         self.write_unwritten()?;
@@ -384,7 +384,7 @@ impl Thread {
             (None, Some(trouble)) => {
                 let remedy = result.as_ref().err().map(|error| self.remedy(error));
                 let remedy = remedy.unwrap_or_default();
-                warn!(target: TARGET, node = %self.node, "the disk of this node takes nothing: {trouble}; answers go on; {remedy}")
+                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {trouble}; calls are still answered; {remedy}")
             }
             (Some(_), None) => {
                 info!(target: TARGET, node = %self.node, "the disk of this node has caught up");
@@ -400,8 +400,8 @@ impl Thread {
         match error {
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
             // store.
-            Error::AtLimit(_) => "restart this node, with a higher limit if its servers take more than half of this one".into(),
-            Error::Replaced(_) => "move that folder away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
+            Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than half of this one".into(),
+            Error::Replaced(_) => "move that directory away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
             _ if error.is_full() && !old.is_empty() => format!(
                 "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
                 listed(&old)
@@ -450,7 +450,7 @@ impl Thread {
         let aside = self.store.set_aside()?;
         if !aside.is_empty() {
             let aside = listed(&aside);
-            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view tells of no loss; if actors are missing, run {RESCUE}");
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view reports no loss; if actors are missing, run {RESCUE}");
         }
         Ok(())
     }

@@ -149,7 +149,7 @@ pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
 /// Serializes the outcome of a call that failed.
 pub(crate) fn failed(failure: &CallFailure) -> Blob {
     let mut bytes = vec![FAILED];
-    growing::write(failure, &mut bytes).expect("a failure has a form");
+    growing::write(failure, &mut bytes).expect("a failure is serializable");
     bytes.into()
 }
 
@@ -180,7 +180,7 @@ fn error_of(failure: CallFailure) -> CallError {
         CallFailure::Failed(reason) => CallError::Failed(reason),
         CallFailure::Codec(reason) => CallError::Codec(reason),
         CallFailure::Forgotten => {
-            CallError::Answer("the server keeps only its latest answers".to_owned())
+            CallError::Answer("the actor keeps only its latest answers".to_owned())
         }
         CallFailure::Passing(reason) => reason.error(),
     }

@@ -63,7 +63,7 @@ impl Batch {
     /// A batch that contains only this manifest.
     pub(crate) fn of_note(note: &Note) -> Self {
         let mut written = Vec::new();
-        growing::write(note, &mut written).expect("a note has only what that form has");
+        growing::write(note, &mut written).expect("the codec can serialize every manifest");
         let mut batch = Self { bytes: vec![NOTE] };
         batch.add_with_length(&written);
         batch.bytes.extend_from_slice(&CHECK);

@@ -39,7 +39,7 @@ impl Data {
     /// The store, before it has read its files.
     fn store(&self, limit: Limit) -> Store {
         let place = Place::take(self.0.path(), &NodeName::new("a@here"));
-        Store::new(place.expect("the folder is free"), limit)
+        Store::new(place.expect("the store is not locked"), limit)
     }
 
     /// Does what a node does at its start.
@@ -114,7 +114,8 @@ fn replace(path: &Path, bytes: impl AsRef<[u8]>) {
     let bytes = bytes.as_ref();
     let mut file = private_file().open(path).expect("a file");
     file.write_all(bytes).expect("the file is written");
-    file.set_len(bytes.len() as u64).expect("the file is cut");
+    file.set_len(bytes.len() as u64)
+        .expect("the file is truncated");
 }
 
 fn read(store: &mut Store) -> Result<(Contents, Records), Error> {

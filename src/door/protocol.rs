@@ -20,7 +20,7 @@ pub(super) const HEARD: u8 = b'+';
 /// replies that it does not understand.
 pub(super) const ERRAND: u8 = 0x7f;
 /// The `expect` message for serialization, which cannot fail.
-const OURS: &str = "our own questions and answers have a form";
+const OURS: &str = "our own requests and responses are serializable";
 
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -118,7 +118,10 @@ async fn a_shell_waits_for_the_door_of_a_node_that_starts() {
     let asking = attached(&registry, &name);
     let answer = tokio::spawn(async move { asking.ask(&run("x")).await });
     tokio::task::yield_now().await;
-    assert!(!answer.is_finished(), "it has found no door, and waits");
+    assert!(
+        !answer.is_finished(),
+        "the shell has found no admin socket, and waits"
+    );
     let (door, listener) = Door::open(&registry, &name).unwrap();
     tokio::select! {
         () = door.serve(listener, echo(), net(&name).await) => {}

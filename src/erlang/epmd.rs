@@ -106,7 +106,7 @@ impl Registration {
             }
         };
         if !matches!(self.state, State::Refused) {
-            warn!(%node, port, "Erlang nodes cannot find this node, which goes on trying: {reason}");
+            warn!(%node, port, "Erlang nodes cannot find this node, which keeps retrying: {reason}");
         }
         self.state = State::Refused;
     }

@@ -120,7 +120,7 @@ impl Listener {
             };
             if !stream.local_addr().is_ok_and(|own| is_local(peer, own)) {
                 let text = format!(
-                    "refused {peer}: the door for Erlang is for this machine only, since its traffic is not encrypted; run a node there, too"
+                    "refused {peer}: the Erlang listener is for this machine only, since its traffic is not encrypted; run a node there, too"
                 );
                 self.log(&self.strangers, &text);
                 continue;
@@ -146,7 +146,7 @@ impl Listener {
             Ok(Ok(admitted)) => admitted,
             Ok(Err(Refusal::Peer(text))) => return self.log(&self.peers, &text),
             Ok(Err(Refusal::Stranger)) => {
-                let text = "refused a connection at the door for Erlang: it is from no Erlang node, or from one before OTP 23";
+                let text = "refused a connection to the Erlang listener: it is not from an Erlang node of OTP 23 or later";
                 return self.log(&self.strangers, text);
             }
             Ok(Err(Refusal::Silent)) | Err(_) => return,
@@ -166,7 +166,7 @@ impl Listener {
         match connection::serve(stream, &mut session, closing).await {
             Ok(()) => debug!(%node, "the Erlang node {name} has gone"),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => hung_up("it reads nothing"),
-            Err(_) => hung_up("it has sent what no such node sends"),
+            Err(_) => hung_up("it has sent an invalid frame"),
         }
         // Casts are still executed after their sender has disconnected.
         while session.finish_one().await.is_some() {

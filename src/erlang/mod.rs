@@ -66,7 +66,7 @@ pub use exception::Exception;
 pub use term::{Opaque, Term};
 
 /// The builder of an Erlang listener. It sets what Erlang can call, and who may connect.
-#[must_use = "`open` opens the door"]
+#[must_use = "nothing listens until you call `open`"]
 pub struct Erlang {
     node: Node,
     names: Vec<(String, Named)>,
@@ -76,7 +76,7 @@ pub struct Erlang {
 
 /// A running Erlang listener. It closes when you drop it or when its node stops, and Erlang then
 /// sees `nodedown`. Like any handle, it keeps the node running.
-#[must_use = "the door closes when this is dropped"]
+#[must_use = "the Erlang listener closes when this is dropped"]
 pub struct Door {
     addr: SocketAddr,
     listener: Arc<Listener>,
@@ -232,7 +232,7 @@ impl Erlang {
         let (_, host) = name.as_str().split_once('@').expect("a node has a host");
         let socket = listener::bind(host).await?;
         let addr = socket.local_addr().map_err(|error| error.to_string())?;
-        info!(node = %name, "the door for Erlang listens on {addr}");
+        info!(node = %name, "the Erlang listener is open on {addr}");
         let us = Identity {
             name: name.to_string(),
             creation: handshake::creation(),

@@ -196,7 +196,7 @@ fn guarded(code: impl Future<Output = Answer> + Send + 'static) -> Work {
             Err(_) => return answer,
         };
         let lost = |flaw| {
-            let text = format!("the answer is no term of Erlang: {flaw}");
+            let text = format!("the answer is not a valid Erlang term: {flaw}");
             Exception::told(outcome, "answer_lost", text)
         };
         term.check().map_err(lost).and(answer)

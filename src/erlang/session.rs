@@ -266,7 +266,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         if self.jobs > 0 {
-            warn!(node = %self.names.node.name(), "the door for Erlang has closed before {} calls and casts had ended", self.jobs);
+            warn!(node = %self.names.node.name(), "the Erlang listener has closed before {} calls and casts had ended", self.jobs);
         }
     }
 }
@@ -312,7 +312,7 @@ fn erpc_result(reference: Term, result: Result<Term, Failed>) -> Term {
 
 fn too_large() -> Exception {
     let text = format!(
-        "the request has more than {FRAME_MAX} bytes, or more than {DEPTH_MAX} terms within each other; send less"
+        "the request has more than {FRAME_MAX} bytes, or more than {DEPTH_MAX} levels of nested terms; send less"
     );
     Exception::told(Outcome::NotDone, "too_large", text)
 }

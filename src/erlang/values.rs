@@ -55,7 +55,7 @@ impl Term {
         };
         text.ok_or_else(|| {
             let text = format!(
-                "{} is no key; give a binary in UTF-8, a string, an atom or an integer",
+                "{} is not a valid key; give a binary in UTF-8, a string, an atom or an integer",
                 self.brief()
             );
             Exception::bad_call(text)

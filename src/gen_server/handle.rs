@@ -380,7 +380,7 @@ impl<G: GenServer> Server<G> {
         encoding::read(call::read_outcome(&outcome)?).map_err(|reason| {
             match call::is_refusal(&outcome) {
                 true => CallError::Codec(format!(
-                    "the server has refused, and the refusal is not understood: {reason}"
+                    "the actor has refused, and the refusal is not understood: {reason}"
                 )),
                 false => CallError::Answer(reason),
             }

@@ -59,7 +59,7 @@ impl Types {
     pub(super) fn get(&self, name: &str) -> Result<&dyn Exposed, Problem> {
         self.0.get(name).map(AsRef::as_ref).ok_or_else(|| {
             let known = self.names().join(", ");
-            let detail = format!("this door has no server type '{name}'; it has: {known}");
+            let detail = format!("this HTTP API exposes no actor type '{name}'; it has: {known}");
             Problem::new(StatusCode::NOT_FOUND, "no_type", detail)
         })
     }

@@ -58,7 +58,7 @@ impl Guard {
         let in_uri = request.uri().authority().map(Authority::as_str);
         let host = in_uri.or(header(request, &HOST)).unwrap_or_default();
         if !self.takes_any_host && !is_local(host) {
-            let detail = "this door answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
+            let detail = "this HTTP API answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_host", detail));
         }
         let is_ours = |origin: &str| {
@@ -67,11 +67,11 @@ impl Guard {
         };
         if request.headers().contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours)
         {
-            let detail = "pages of other sites may not use this door; a proxy must pass on the header Host as it is";
+            let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
         if !shown_token(request).is_some_and(|shown| self.token.is(shown)) {
-            let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the word in the node's token file";
+            let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
         }
         if !self.rate.admits(Instant::now()) {

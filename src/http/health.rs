@@ -59,7 +59,7 @@ async fn ready(State(health): State<Arc<Health>>) -> Result<&'static str, Proble
     match health.node.is_ready() {
         true => Ok("ready\n"),
         false => Err(no(
-            "this node leaves, or does not serve; ask another node; its command 'view' says why",
+            "this node is leaving, or does not serve; ask another node; its command 'view' says why",
         )),
     }
 }

@@ -134,7 +134,7 @@ fn base64_of(text: &Value, tag: &str) -> Result<Vec<u8>, String> {
     let bytes = text
         .as_str()
         .and_then(|text| BASE64_STANDARD.decode(text).ok());
-    bytes.ok_or(format!("{tag} must be a text in base64"))
+    bytes.ok_or(format!("{tag} must be a base64 string"))
 }
 
 /// Whether this map can be a plain JSON object.

@@ -52,7 +52,7 @@ impl Collector for OfNode {
         info.encode_family(&[("node", node), ("release", release)])?
             .encode_gauge(&1_i64)?;
         if let Some(reason) = &self.own_failure {
-            let help = "The metrics of the program are missing.";
+            let help = "The metrics of the application are missing.";
             to.encode_descriptor("own_metrics_failed", help, None, MetricType::Gauge)?
                 .encode_family(&[("reason", reason.as_str())])?
                 .encode_gauge(&1_i64)?;
@@ -70,19 +70,19 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     for (name, help, value) in [
         (
             "ready",
-            "1 while the node answers, and does not leave.",
+            "1 while the node serves and is not leaving.",
             count(it.is_ready.into()),
         ),
         ("epoch", "The number of the node's view.", count(it.epoch)),
         ("members", "The members of that view.", count(it.members)),
         (
             "lease_seconds",
-            "For how long the node may answer without hearing from the others.",
+            "How long the node may keep serving without renewing its lease.",
             seconds(it.lease_ms),
         ),
         (
             "copies_missing",
-            "Servers that are known to lack a copy.",
+            "Actors that are known to lack a copy.",
             count(it.copies_missing),
         ),
         (
@@ -97,7 +97,7 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "disk_behind_seconds",
-            "The disk has all changes that are older.",
+            "The lag of the disk: it has all changes older than this.",
             seconds(it.disk_behind_ms),
         ),
         (
@@ -111,7 +111,8 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
                 .encode_gauge(&value)?;
         }
     }
-    let help = "Servers that live here, copies of servers at rest, and copies that are kept for other nodes.";
+    let help =
+        "Active actors, copies of passivated actors, and copies that are kept for other nodes.";
     let mut servers = to.encode_descriptor("servers", help, None, MetricType::Gauge)?;
     for (state, count) in [
         ("awake", it.awake),
@@ -210,7 +211,7 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "Nodes that this one has seen vanish without leaving.",
             it.nodes_lost,
         ),
-        ("crashes", "Crashes of servers on this node.", it.crashes),
+        ("crashes", "Crashes of actors on this node.", it.crashes),
         (
             "writes_refused",
             "Writes that were refused at a limit of memory or of actors.",
@@ -251,7 +252,7 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
                 .encode_counter::<NoLabelSet, _, u64>(&count, None)?;
         }
     }
-    let help = "The time until the answer, of every eighth call.";
+    let help = "Call latency, sampled from every eighth call.";
     let mut times = to.encode_descriptor("call_seconds", help, None, MetricType::Histogram)?;
     for it in types {
         let bounds = CallCounts::TIMES

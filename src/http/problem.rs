@@ -53,10 +53,10 @@ impl From<CallError> for Problem {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
             // An actor that no longer remembers the value of a refusal replies only with this word.
             CallError::Failed(ref reason) if reason == "refused" => {
-                "; its server has forgotten why; ask with a new Idempotency-Key"
+                "; its actor has forgotten why; ask with a new Idempotency-Key"
             }
             CallError::Crashed(_) | CallError::Failed(_) => {
-                "; the server goes on with its state from before the call; change the call, or its handler"
+                "; the actor continues with its state from before the call; change the call, or its handler"
             }
             _ => "",
         };

@@ -122,7 +122,7 @@ impl Servers {
         list: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         let turn = timeout(LIST_WAIT_MAX, self.lists.acquire()).await;
-        let _turn = turn.map_err(|_| Problem::busy("lists to make"))?;
+        let _turn = turn.map_err(|_| Problem::busy("listings in progress"))?;
         list.await
     }
 }
@@ -357,7 +357,7 @@ async fn json_of<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result
         ));
     }
     let bytes = timeout(BODY_TIME_MAX, bytes_of(body)).await.map_err(|_| {
-        let detail = format!("the body has not come within {BODY_TIME_MAX:?}; send it again");
+        let detail = format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
         Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
     })??;
     serde_json::from_slice(&bytes).map_err(|error| {
@@ -370,7 +370,7 @@ async fn json_of<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result
 async fn bytes_of(body: Body) -> Result<Vec<u8>, Problem> {
     let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
     while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|_| Problem::bad("the body broke off; send it again"))?;
+        let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
         if bytes.len() + piece.len() > BODY_MAX {
             let detail = format!("the body has more than {BODY_MAX} bytes; send less");
             return Err(Problem::new(

@@ -36,7 +36,7 @@ impl Token {
         if fs::symlink_metadata(path).is_err() {
             create(path).map_err(|error| TokenError {
                 path: path.to_owned(),
-                reason: format!("cannot be made: {error}; name another file"),
+                reason: format!("cannot be created: {error}; name another file"),
             })?;
         }
         Self::read(path)

@@ -118,14 +118,14 @@ mod tests {
     #[tokio::test]
     async fn a_handler_that_blocks_is_named() {
         let quick = pin!(async { 5 });
-        assert_eq!(timed("a@h", "quick server", quick).await, 5);
+        assert_eq!(timed("a@h", "quick actor", quick).await, 5);
         assert_eq!(
-            HANDLERS.pass("quick server"),
+            HANDLERS.pass("quick actor"),
             Some(0),
             "nothing was said of it"
         );
         let slow = pin!(async { BEATS.fetch_add(LONG, Relaxed) });
-        timed("a@h", "slow server", slow).await;
-        assert_eq!(HANDLERS.pass("slow server"), None, "the log has it already");
+        timed("a@h", "slow actor", slow).await;
+        assert_eq!(HANDLERS.pass("slow actor"), None, "the log has it already");
     }
 }

@@ -88,7 +88,7 @@ impl Why {
             Self::NobodyListens => format!("nobody listens at {at}"),
             Self::NoAnswer(ms) => format!("no answer from {at} within {ms} ms"),
             Self::Broken(error) => format!("no connection to {at} ({error})"),
-            Self::NoNode => format!("what listens at {at} is no statekeeper node"),
+            Self::NoNode => format!("what listens at {at} is not a statekeeper node"),
             Self::Tls => format!("what listens at {at} speaks TLS, as nodes of release 0.1.0 do"),
             Self::AnotherNode(found) => format!("the node at {at} is called {found}"),
             Self::AnotherCookie => format!("another cookie is in use at {at}"),
@@ -105,9 +105,11 @@ impl Why {
             Self::TooFew { there, wanted } => {
                 format!("{there} of the {wanted} nodes that begin the cluster are there")
             }
-            Self::HasFolder => "the newest state may be in a folder that is not here".to_owned(),
-            Self::OtherFolder => "the folder is empty, or is another one than before".to_owned(),
-            Self::OldFolder => "the folder is an old copy, or has lost its records".to_owned(),
+            Self::HasFolder => "the newest state may be in a store that is not here".to_owned(),
+            Self::OtherFolder => {
+                "the data directory is empty, or is not the same as before".to_owned()
+            }
+            Self::OldFolder => "the store is an old copy, or has lost its records".to_owned(),
             Self::OutdatedStore => {
                 "the store is older than the others, and has actors that these may lack".to_owned()
             }
@@ -117,11 +119,14 @@ impl Why {
             Self::OtherCluster => {
                 "the data directory there is of another cluster than the one here".to_owned()
             }
-            Self::ReadsFolder => "the folder is still being read".to_owned(),
+            Self::ReadsFolder => "the store is still being read".to_owned(),
             Self::SameFolder => {
-                "that node has a copy of this node's folder, as on a cloned machine".to_owned()
+                "that node has a copy of this node's data directory, as on a cloned machine"
+                    .to_owned()
             }
-            Self::DiskGivenUp => "the answer must be on a disk that takes nothing".to_owned(),
+            Self::DiskGivenUp => {
+                "the answer must be durable, and a disk accepts no writes".to_owned()
+            }
         }
     }
 
@@ -150,11 +155,11 @@ impl Why {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
             Self::HasFolder => format!("start {it}"),
-            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right folder (a backup must replace the folders of all nodes), or see in the log there whether records were set aside"),
+            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadsFolder => "wait a moment".to_owned(),
             Self::SameFolder => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
-            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the folders of all nodes".to_owned(),
+            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }
     }

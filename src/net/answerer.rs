@@ -18,7 +18,7 @@ pub(crate) struct Answerer {
 impl fmt::Debug for Answerer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Answerer")
-            .field("places", &self.places)
+            .field("permits", &self.places)
             .finish_non_exhaustive()
     }
 }

@@ -28,7 +28,11 @@ fn a_life_that_is_over_is_known_by_a_later_one() {
         Err(5),
         "another process with the same number"
     );
-    assert_eq!(known.admit(&face("a@h", 4, 1)), Err(5), "an older life");
+    assert_eq!(
+        known.admit(&face("a@h", 4, 1)),
+        Err(5),
+        "an older incarnation"
+    );
     assert_eq!(known.admit(&face("a@h", 6, 2)), Ok(()));
     assert_eq!(known.admit(&face("b@h", 1, 3)), Ok(()), "another name");
 }

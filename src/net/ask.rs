@@ -75,7 +75,7 @@ pub(crate) enum AskError {
     Busy(NodeName),
     /// The node may have received the request, and did not respond.
     #[error(
-        "no answer from {0}, the outcome is unknown: the node was lost, or the way to it; 'view' on another node tells more"
+        "no answer from {0}, the outcome is unknown: the node was lost, or the path to it; 'view' on another node shows more"
     )]
     Lost(NodeName),
 }

@@ -81,7 +81,7 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
     drop(channel);
 
     // Silent clients take all permits.
-    until("all places are free", || places() == PLACES).await;
+    until("all permits are free", || places() == PLACES).await;
     let mut silent = Vec::new();
     for _ in 0..PLACES {
         silent.push(asking(&net).await.unwrap());

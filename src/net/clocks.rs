@@ -98,10 +98,10 @@ impl Clocks {
         match news.ahead {
             0 => log::info!(%node, %peer, %theirs, %ours, "the clocks agree again"),
             1.. => {
-                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is ahead of ours: timers of servers come too early or too late; set the clocks")
+                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is ahead of ours: actors' timers fire too early or too late; set the clocks")
             }
             _ => {
-                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is behind ours: timers of servers come too early or too late; set the clocks")
+                log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is behind ours: actors' timers fire too early or too late; set the clocks")
             }
         }
         let answer = Times {

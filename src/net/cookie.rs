@@ -434,7 +434,7 @@ mod tests {
     #[test]
     fn the_command_in_a_refusal_makes_a_cookie_that_is_taken() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("a folder/a cookie");
+        let path = dir.path().join("a directory/a cookie");
         for bad in [None, Some(""), Some("dragon1")] {
             if let Some(text) = bad {
                 write(&path, text, 0o600);

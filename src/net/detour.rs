@@ -49,11 +49,11 @@ pub(super) async fn through_another(
                 if let Some(direct) = try_there(hub, addr, at).await {
                     return Some((direct, Purpose::Link));
                 }
-                log::info!(node = %hub.name, peer = %target, via = %name, "no direct way: another node passes the link on");
+                log::info!(node = %hub.name, peer = %target, via = %name, "no direct path: another node relays the link");
                 return Some((socket, Purpose::Detour));
             }
             Ok(Err(ended)) => {
-                log::debug!(node = %hub.name, peer = %target, via = %name, reason = %ended, "it does not pass on");
+                log::debug!(node = %hub.name, peer = %target, via = %name, reason = %ended, "the node does not relay");
             }
             Err(_) => {}
         }

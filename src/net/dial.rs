@@ -53,9 +53,7 @@ pub(crate) enum DialError {
     Myself(NodeName),
     /// The peer knows a later incarnation of this node. Take an incarnation above that one, and
     /// dial again.
-    #[error(
-        "a later life of this node is known there (incarnation {known}): it has to go on as a new one"
-    )]
+    #[error("a later incarnation of this node is known there ({known}): it has to take a new one")]
     Stale {
         /// The latest incarnation that the peer knows.
         known: u64,
@@ -63,7 +61,7 @@ pub(crate) enum DialError {
     /// We know a later incarnation of the peer, and have reported it to the peer. Retry when the
     /// peer has taken a new incarnation.
     #[error(
-        "{name} answers with an incarnation that is over ({known} is known): it takes a new one; try again"
+        "{name} answers with a stale incarnation ({known} is known): it takes a new one; try again"
     )]
     Outdated {
         /// The peer.

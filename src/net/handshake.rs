@@ -337,7 +337,7 @@ fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Ended> {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Ended> {
     growing::read(bytes).map_err(|error| match error {
         growing::Error::NotKnown => Ended::Refused(Refusal::NotKnown),
-        _ => Ended::NotANode("what it says cannot be decoded"),
+        _ => Ended::NotANode("its message cannot be decoded"),
     })
 }
 
@@ -370,13 +370,13 @@ where
         return Err(match decode(&message)? {
             // Anyone whom we dial can send this, even without the cookie.
             Refusal::Stale(known) if !is_credible(known) => {
-                Ended::NotANode("it knows a life that cannot be")
+                Ended::NotANode("it claims to know an impossible incarnation")
             }
             refusal => Ended::Refused(refusal),
         });
     }
     if kind != wanted as u8 {
-        return Err(Ended::NotANode("it says something else than expected"));
+        return Err(Ended::NotANode("it sends an unexpected message"));
     }
     Ok(message)
 }

@@ -340,7 +340,7 @@ impl Hub {
             Ok(()) => true,
             Err(Untaken::Full) => {
                 count(&self.tally.congested);
-                log::warn!(node = %self.name, peer = %to, "the peer does not read what waits for it: the link ends");
+                log::warn!(node = %self.name, peer = %to, "the peer does not read, and its send queue is full: the link ends");
                 link.close();
                 false
             }

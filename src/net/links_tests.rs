@@ -187,7 +187,7 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     // The direct path recovers, breaks again, and recovers again.
     for is_cut in [false, true, false] {
         set(is_cut);
-        until("the way is right", || {
+        until("the link takes the right path", || {
             is_detour(&a, &b) == is_cut && is_detour(&b, &a) == is_cut && a.send(&b, b"x")
         })
         .await;

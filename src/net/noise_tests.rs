@@ -70,7 +70,10 @@ async fn a_relay_that_reads_what_it_passes_on_is_refused_by_both_sides() {
     let listen = || async { TcpListener::bind("127.0.0.1:0").await.unwrap() };
     let target = listen().await;
     let (ours, _) = tokio::join!(dial(target.local_addr().unwrap()), serve(target));
-    assert!(ours.is_ok(), "without a relay both are proven: {ours:?}");
+    assert!(
+        ours.is_ok(),
+        "without a man in the middle both are authenticated: {ours:?}"
+    );
 
     let (target, victim) = (listen().await, listen().await);
     let (there, between) = (target.local_addr().unwrap(), victim.local_addr().unwrap());

@@ -50,11 +50,11 @@ where
     let mut message = vec![0; length];
     io.read_exact(&mut message).await?;
     let Some((&OBITUARY, signed)) = message.split_first() else {
-        return Err(Ended::NotANode("it says something else than expected"));
+        return Err(Ended::NotANode("it sends an unexpected message"));
     };
     let who = cookie.open("obituary", &[], signed);
     let who = who.ok_or(Ended::Refusing(Refusal::Cookie))?;
-    growing::read(who).map_err(|_| Ended::NotANode("what it says cannot be decoded"))
+    growing::read(who).map_err(|_| Ended::NotANode("its message cannot be decoded"))
 }
 
 #[cfg(test)]

@@ -229,7 +229,7 @@ async fn what_a_peer_does_not_read_is_limited() {
         let refused = out.send(0, Ties::default(), body.clone());
         assert_eq!(refused, Err(Untaken::Full));
         assert!(!out.has_room());
-        assert!(sent * body.len() > 60 << 20, "the place is used");
+        assert!(sent * body.len() > 60 << 20, "the queue's capacity is used");
         for _ in 0..sent {
             assert!(theirs.next(&out).await.1 == body);
         }

@@ -69,7 +69,7 @@ impl Passenger {
                 () = link.reaches(Stage::Lost) => {}
                 ended = session => {
                     let reason = ended.err().map(|error| error.to_string());
-                    log::warn!(peer = %link.peer_id(), reason, "ractor's session has ended: actors do not reach those of this peer before the next link");
+                    log::warn!(peer = %link.peer_id(), reason, "ractor's session has ended: ractor actors do not reach those of this peer before the next link");
                 }
             }
         });

@@ -44,7 +44,7 @@ type Arrived = SmallVec<[(usize, Ties, Vec<u8>); 4]>;
 /// Why the reader ends the link.
 #[derive(Debug, thiserror::Error)]
 enum Impossible {
-    #[error("a record arrived that the key of this link does not open")]
+    #[error("a record arrived that cannot be decrypted with the key of this link")]
     Record,
     #[error("{0} bytes arrived where a whole frame of a known form was expected")]
     Frame(usize),

@@ -27,7 +27,7 @@ pub(crate) enum Refusal {
     WrongName(NodeName),
     /// The refused incarnation is stale, or another process has the same one. The value is the
     /// known incarnation.
-    #[error("that life is over, incarnation {0} is known; it goes on as a new one")]
+    #[error("that incarnation is stale, {0} is known; the node takes a new one")]
     Stale(u64),
     /// A link exists already, or is being established.
     #[error("they are connected already, or about to be")]
@@ -36,7 +36,7 @@ pub(crate) enum Refusal {
     #[error("busy; try again")]
     Busy,
     /// A message of the other side is invalid.
-    #[error("what it says makes no sense")]
+    #[error("its message is invalid")]
     Malformed,
     /// The incarnation is too far ahead of the refusing side's clock.
     #[error(
@@ -61,7 +61,7 @@ pub(crate) enum Ended {
     #[error("the connection broke in the handshake: {0}")]
     Io(#[from] io::Error),
     /// The other side does not speak this protocol.
-    #[error("this is no statekeeper node: {0}")]
+    #[error("this is not a statekeeper node: {0}")]
     NotANode(&'static str),
     /// The other side speaks TLS.
     #[error("it speaks TLS, as nodes of release 0.1.0 do: start all nodes with the same release")]

@@ -91,7 +91,7 @@ async fn search(hub: Arc<Hub>, link: Arc<Link>) {
         let name = Some(member.id.name.as_str());
         let agreed = agree(&hub, name, &member.addr, socket, purpose, Some(link.id)).await;
         if let Err(error) = agreed {
-            log::debug!(node = %hub.name, peer = %member.id, "the other way makes no link: {error}");
+            log::debug!(node = %hub.name, peer = %member.id, "the other path gives no link: {error}");
         }
     });
     // On timeout the link stays as it is, unless both sides have already agreed on the new one.

@@ -122,19 +122,19 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared),
         AlarmKind::DiskFull => shared.writer()?.trouble().map(|trouble| {
-            format!("the disk of this node takes nothing: {trouble}; a power cut would cost all changes since then")
+            format!("the disk of this node accepts no writes: {trouble}; a power loss would cost all changes since then")
         }),
         AlarmKind::DiskBehind => {
             let standings = shared.standings.borrow();
             let own = standings.1.iter().find(|it| it.node == shared.name)?;
             (own.behind? > BEHIND_MAX).then(|| {
-                "the disk of this node is more than 5 s behind, and a power cut would cost as much; see whether it is full, slow or hangs".to_owned()
+                "the disk of this node is more than 5 s behind, and a power loss would cost as much; see whether it is full, slow or hangs".to_owned()
             })
         }
         AlarmKind::TooMuchWaits => {
             let is_crowded = shared.parts.iter().any(|part| part.load.is_half_full());
             is_crowded.then(|| {
-                "more than half of what may wait on this node does, and beyond all of it calls are refused; look for a slow server or node, or ask less".to_owned()
+                "the queues of this node are more than half full, and when they are full calls are refused; look for a slow actor or node, or reduce the load".to_owned()
             })
         }
         AlarmKind::OptionsDiffer => lock(&shared.tally.other_terms).clone(),
@@ -163,10 +163,10 @@ fn copy_missing(view: &ViewInfo, backups: u64) -> Option<String> {
     let members = view.members.len() as u64;
     match view.status {
         Status::Serving | Status::Syncing if members <= backups => Some(format!(
-            "{members} nodes have no room for a server and {backups} backups; start another one"
+            "{members} nodes have no room for an actor and {backups} backups; start another one"
         )),
         Status::Syncing => Some(
-            "copies are still being made, and one more lost node may cost servers; stop no node until 'wait_safe' has ended".to_owned(),
+            "copies are still being made, and one more lost node may cost actors; stop no node until 'wait_safe' has ended".to_owned(),
         ),
         _ => None,
     }

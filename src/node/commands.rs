@@ -30,22 +30,19 @@ const COMMANDS: [(&str, &str); 18] = [
         "counters",
         "shows memory, what waits, and what was refused or dropped",
     ),
-    (
-        "servers TYPE",
-        "lists the servers of that type on this node",
-    ),
+    ("servers TYPE", "lists the actors of that type on this node"),
     (
         "whereis TYPE KEY",
-        "tells the nodes of a server and its keepers",
+        "shows the nodes of an actor and its keepers",
     ),
     (
         "timers TYPE KEY",
-        "lists the timers of a server, the next one first",
+        "lists the timers of an actor, the next one first",
     ),
-    ("delete TYPE KEY", "deletes a server with its state"),
+    ("delete TYPE KEY", "deletes an actor with its state"),
     (
         "export FILE",
-        "writes all servers of the cluster as lines of JSON",
+        "writes all actors of the cluster as lines of JSON",
     ),
     (
         "import FILE [--replace]",
@@ -141,14 +138,14 @@ impl Node {
                 let key = KeyRef::new(self.kind(server)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
-                    None => Err(failed("there is no such server")),
+                    None => Err(failed("there is no such actor")),
                 }
             }
             ["timers", server, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(server)?, key);
                 if self.locate(key).await.map_err(failed)?.is_none() {
-                    return Err(failed("there is no such server"));
+                    return Err(failed("there is no such actor"));
                 }
                 let timers: Vec<ListedTimer> =
                     self.ask(key, call::timers()).await.map_err(failed)?;
@@ -159,7 +156,7 @@ impl Node {
                 let key = KeyRef::new(self.kind(server)?, key);
                 match self.ask(key, call::delete()).await.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
-                    false => Err(failed("there is no such server")),
+                    false => Err(failed("there is no such actor")),
                 }
             }
             ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),
@@ -224,7 +221,7 @@ impl Node {
         let names: Vec<&str> = hosts.keys().map(String::as_str).collect();
         let names = names.join(", ");
         Err(failed(format!(
-            "no server type '{server}'; there are: {names}"
+            "no actor type '{server}'; there are: {names}"
         )))
     }
 }

@@ -88,7 +88,7 @@ impl Disk {
         }
         if purpose == Purpose::Solo && contents.found.note.members().count() > 1 {
             return Err(StartError::Other(format!(
-                "{} belongs to a cluster, and has only a part of its servers; start this node without 'solo', or give it another name",
+                "{} belongs to a cluster, and has only some of its actors; start this node without 'solo', or give it another name",
                 store.place().dir().display()
             )));
         }

@@ -99,7 +99,7 @@ impl Life {
             shared: Arc::clone(&shared),
         };
         let (root, started) = ActorRuntime::spawn_instant(None, root, ())
-            .expect("an actor without a name has an id of its own");
+            .expect("a ractor actor without a name has an id of its own");
         let root_ended = async move {
             if let Ok(Ok(running)) = started.await {
                 // It does not matter how the root ended.
@@ -217,7 +217,7 @@ async fn run(
     };
     match reason.starts_with(TOO_LITTLE_MEMORY) {
         true => error!(node = %shared.name, "this node stops: {reason}"),
-        false => error!(node = %shared.name, "this node stops, its inside failed: {reason}"),
+        false => error!(node = %shared.name, "this node stops after an internal failure: {reason}"),
     }
     (Stopped::Failed(reason), false, Instant::now())
 }

@@ -28,7 +28,7 @@ impl Node {
                 allows_incomplete,
             } => checked(self.export(from).await?, allows_incomplete),
             Order::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
-                "got {} servers at once; expected at most {SERVERS_MAX}",
+                "got {} actors at once; expected at most {SERVERS_MAX}",
                 servers.len()
             )),
             Order::Import { servers, replaces } => {

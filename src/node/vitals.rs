@@ -103,7 +103,7 @@ impl Node {
             return None;
         }
         let mut bytes = Vec::new();
-        encoding::append(&self.vitals(), &mut bytes).expect("vitals have a form");
+        encoding::append(&self.vitals(), &mut bytes).expect("vitals are serializable");
         Some(Ok(vec![BASE64_STANDARD.encode(bytes)]))
     }
 

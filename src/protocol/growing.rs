@@ -107,7 +107,7 @@ mod tests {
 
     fn written<T: Serialize>(value: &T) -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(value, &mut bytes).expect("it has a form");
+        write(value, &mut bytes).expect("it serializes");
         bytes
     }
 

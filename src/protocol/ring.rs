@@ -179,7 +179,9 @@ impl TryFrom<Written> for Ring {
     fn try_from(Written(entries, past): Written) -> Result<Self, &'static str> {
         let mut rest = &*entries;
         while !rest.is_empty() {
-            rest = first_of(rest).ok_or("an entry of the ring is cut off")?.1;
+            rest = first_of(rest)
+                .ok_or("an entry of the dedup window is truncated")?
+                .1;
         }
         Ok(Self {
             entries: entries.to_vec(),

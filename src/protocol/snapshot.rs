@@ -233,7 +233,7 @@ mod tests {
                 later: &Later::default(),
             };
             let mut bytes = Vec::new();
-            growing::write(&snapshot, &mut bytes).expect("it has a form");
+            growing::write(&snapshot, &mut bytes).expect("it serializes");
             assert_eq!((is_blank(&bytes), due(&bytes)), (is_empty, when));
             assert_eq!(super::timer(&bytes), when.map(|due| (due, 7)));
             let read: Snapshot = growing::read(&bytes).expect("it is whole");
@@ -275,7 +275,7 @@ mod tests {
                     later: Later::default(),
                 };
                 let mut bytes = Vec::new();
-                growing::write(&snapshot, &mut bytes).expect("it has a form");
+                growing::write(&snapshot, &mut bytes).expect("it serializes");
                 assert_eq!(super::timer(&bytes), next.map(|due| (due, due + 1)), "{n}");
             }
             let ids = Ids {

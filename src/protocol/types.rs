@@ -299,7 +299,7 @@ impl TryFrom<Option<Arc<[SmolStr]>>> for Hosts {
             .flat_map(|names| names.iter())
             .map(SmolStr::len);
         if of_each.sum::<usize>() > HOSTS_BYTES_MAX {
-            return Err("the names of its server types are longer than 4,096 bytes together");
+            return Err("the names of its actor types are longer than 4,096 bytes together");
         }
         Ok(Self(names))
     }

@@ -100,8 +100,9 @@ impl Cluster {
         if nodes < 2 {
             return Err("a cluster has two nodes or more; 'NodeBuilder::solo' makes one that needs no other".into());
         }
-        let files = Files::create(nodes)
-            .map_err(|e| format!("no folder for the files of the test's nodes: {e}; see TMPDIR"))?;
+        let files = Files::create(nodes).map_err(|e| {
+            format!("no directory for the files of the test's nodes: {e}; see TMPDIR")
+        })?;
         let cluster = Self {
             cuts: Arc::default(),
             builder: Box::new(builder),
@@ -133,7 +134,7 @@ impl Cluster {
             return Ok(());
         }
         let mut text = format!(
-            "the nodes are not one cluster after {READY_MAX:?}; 'heal' ends the cuts of a test. What they see:"
+            "the nodes are not one cluster after {READY_MAX:?}; 'heal' ends the partitions of a test. What they see:"
         );
         for node in self.running() {
             text.push_str(&format!("\n\n{}\n{}", node.name(), node.view()));
@@ -186,7 +187,7 @@ impl Cluster {
         lock(&self.lives)[node] = life;
         match serves {
             true => Ok(()),
-            false => Err(format!("node {node} runs, but does not answer after {READY_MAX:?}; 'heal' ends the cuts of a test. What it sees:\n{view}").into()),
+            false => Err(format!("node {node} runs, but does not answer after {READY_MAX:?}; 'heal' ends the partitions of a test. What it sees:\n{view}").into()),
         }
     }
 

@@ -112,7 +112,7 @@ fn run<G: GenServer>(
     };
     let write = |_| encoding::collect(|to| encoding::append(&call(clients.port.random()), to));
     let calls: Result<Vec<Blob>, _> = (0..CALLS).map(write).collect();
-    let calls = calls.expect("the call can be written");
+    let calls = calls.expect("the call can be serialized");
     let test = join_all((0..CLIENTS).map(|_| clients.make(&calls))).map(|_| Ok(()));
     let ran = world.run(Box::pin(test), STEPS_MAX);
     let checked = ran.and_then(|()| check(&hosting, &clients.key, &clients.history.borrow()));

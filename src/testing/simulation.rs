@@ -85,7 +85,7 @@ impl Simulation {
         let is_new = self.types.add(move || Arc::new(Hosting::new(server())));
         assert!(
             is_new,
-            "two server types have the name '{}'; register each once, under a name of its own",
+            "two actor types have the name '{}'; register each once, under a name of its own",
             G::NAME
         );
         self

@@ -178,7 +178,7 @@ impl World {
         Some(Err(match self.driver.stop.as_ref()? {
             Stop::Condemned => return Some(Ok(())),
             Stop::Waits(key) => format!(
-                "the handler waits for something other than a server, in {}.\n{NO_RUNTIME}",
+                "the handler waits for something other than an actor, in {}.\n{NO_RUNTIME}",
                 name(key)
             ),
             Stop::NotRegistered(key) => format!(
@@ -186,7 +186,7 @@ impl World {
                 name(key)
             ),
             Stop::Broken(reason) => {
-                format!("a defect of statekeeper, not of your server: {reason}")
+                format!("a defect of statekeeper, not of your actor: {reason}")
             }
         }))
     }

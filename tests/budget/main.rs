@@ -308,7 +308,7 @@ fn callgrind(rewards: i32) -> Res<f64> {
         .find_map(|line| line.split_once("Collected : ").map(|(_, count)| count));
     let count = collected.ok_or_else(|| format!("valgrind says no count: {said}"))?;
     if !run.status.success() {
-        return Err(format!("the parts failed: {said}").into());
+        return Err(format!("the shards failed: {said}").into());
     }
     Ok(count.trim().parse()?)
 }

@@ -204,7 +204,7 @@ impl Fleet {
         if status == Some(true) {
             Ok(())
         } else {
-            Err(format!("{name} did not end in good order"))
+            Err(format!("{name} did not shut down gracefully"))
         }
     }
 

@@ -205,7 +205,7 @@ impl Sum {
         }
         let count = self.unknown.len();
         Err(format!(
-            "{player} has {total} at rest: {more} more than was acknowledged, which no sum of the {count} unknown rewards is"
+            "{player} has {total} at the end: {more} more than was acknowledged, which no sum of the {count} unknown rewards is"
         ))
     }
 }

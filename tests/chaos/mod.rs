@@ -174,7 +174,7 @@ mod planted {
 
     /// A slow cluster, or one that lost too many nodes, does not prove the defect.
     fn is_proof(finding: &str) -> bool {
-        let weak = ["not within", "at rest, ", "no more was lost"];
+        let weak = ["not within", "final read, ", "no more was lost"];
         !weak.iter().any(|weak| finding.starts_with(weak))
     }
 

@@ -171,7 +171,7 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
             let answer = node.ask(&format!("reward_player {player} 0"));
             let answer = answer.unwrap_or_default().join(" / ");
             let Ok(total) = answer.parse::<i64>() else {
-                return Err(format!("at rest, {name} says of {player}: {answer}"));
+                return Err(format!("final read, {name} says of {player}: {answer}"));
             };
             if nothing_lost {
                 sum.check(&player, total)?;
@@ -290,13 +290,13 @@ impl fmt::Display for Report {
         let (seen, placed) = self.sights;
         writeln!(
             f,
-            "  {seen} players seen at their nodes, {placed} with their keepers; {} losses said",
+            "  {seen} players seen at their nodes, {placed} with their keepers; {} losses reported",
             self.losses.len()
         )?;
         if self.findings.is_empty() {
             return Ok(());
         }
-        writeln!(f, "to have these faults again: {}", setup.command())?;
+        writeln!(f, "to reproduce these faults: {}", setup.command())?;
         for (at, what) in &self.events {
             writeln!(f, "  {:>8.3} s  {what}", at.as_secs_f64())?;
         }

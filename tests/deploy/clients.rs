@@ -63,7 +63,7 @@ impl<'a> Clients<'a> {
     pub(super) fn get_on(&self) {
         let rewards = || self.rewards.each_ref().map(|it| it.load(Ordering::Relaxed));
         let before = rewards();
-        wait_until("each client gets on", || {
+        wait_until("each client makes progress", || {
             assert!(!self.stop.load(Ordering::Relaxed), "a client has failed");
             let mut both = rewards().into_iter().zip(before);
             both.all(|(now, before)| now >= before + 5)

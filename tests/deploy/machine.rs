@@ -210,7 +210,7 @@ pub(super) fn give(path: &Path, user: u32, group: u32, mode: u32) {
 /// Writes a file of a machine atomically.
 pub(super) fn write(root: &Path, file: &str, text: &str) {
     let (path, draft) = (root.join(file), root.join("draft"));
-    fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+    fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
     fs::write(&draft, text).expect("a file");
     fs::rename(draft, path).expect("its name");
 }

@@ -125,7 +125,7 @@ fn copy(from: &Path, to: &Path) -> Res {
 pub(super) fn bring(from: &Path, config: &Config) {
     let data = config.data.as_deref().expect("a data directory");
     if !data.exists() {
-        copy(from, data).expect("the folders are copied");
+        copy(from, data).expect("the stores are copied");
     }
 }
 
@@ -155,7 +155,7 @@ async fn check(node: &Node) -> Res {
     assert_eq!(deleted, None);
 
     let sleeper = server::<Player>(node, "sleeper");
-    until("the timer rings", async || {
+    until("the timer fires", async || {
         sleeper.call(Call::Show).await == Ok(state(1, &["soon"]))
     })
     .await;
@@ -222,7 +222,7 @@ async fn record() -> Res {
     let node = start_solo(alone.path()).await?;
     let due = second_run(&node).await?;
     node.leave().await?;
-    assert!(SystemTime::now() < due, "the timer has rung; record again");
+    assert!(SystemTime::now() < due, "the timer has fired; record again");
     tear(&alone.path().join("solo.disk"))?;
 
     let (cluster, data) = three_with_data(builder).await?;
@@ -239,7 +239,7 @@ async fn record() -> Res {
     cluster.power_on().await?;
     let due = second_run(&cluster.node(0)).await?;
     stop_all(&cluster).await?;
-    assert!(SystemTime::now() < due, "the timer has rung; record again");
+    assert!(SystemTime::now() < due, "the timer has fired; record again");
     tear(&data.join("node0.disk"))?;
 
     let set = folders().join(format_of(&data)?);

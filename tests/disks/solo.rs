@@ -95,7 +95,7 @@ fn a_solo_node_that_is_killed_keeps_its_sure_answers() -> Res {
         });
     }
     let sandbox = Sandbox::new();
-    let test = "a_solo_node_that_is_killed_keeps_its_sure_answers";
+    let test = "a_solo_node_that_is_killed_keeps_its_durable_replies";
     let process = own::start(&sandbox, &format!("{}::{test}", module_path!()), "solo");
     wait_until(ANSWERED, || sandbox.log("solo").contains(ANSWERED));
     drop(process);
@@ -132,7 +132,7 @@ async fn a_second_solo_node_of_the_same_name_is_refused() -> Res {
     // The next container has another host name.
     for name in ["solo", "solo@elsewhere"] {
         let second = start(name, data.path()).await;
-        let error = second.expect_err("the folder is in use").to_string();
+        let error = second.expect_err("the store is in use").to_string();
         assert!(error.contains("another node uses"), "{error}");
     }
     add_to_all::<Counter>(&first, 1, 1).await?;

@@ -104,7 +104,10 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
         .expose::<Cart>()
         .epmd_port(epmd.port);
     let door = door.cookie_file(scene.sandbox.path("home/.erlang.cookie"));
-    let door = scene.runtime.block_on(door.open()).expect("a door");
+    let door = scene
+        .runtime
+        .block_on(door.open())
+        .expect("an Erlang listener");
     let far = cluster.node(1).server::<Cart>("far");
     let made = far.call(|to| Call::AddItem("a".to_owned(), 1, to));
     assert_eq!(scene.runtime.block_on(made), Ok(1));

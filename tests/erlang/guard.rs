@@ -27,8 +27,12 @@ struct Peer(TcpStream);
 
 impl Peer {
     fn connect(scene: &Scene) -> Self {
-        let addr = scene.door.as_ref().map(Door::addr).expect("a door");
-        let stream = TcpStream::connect(addr).expect("the door listens");
+        let addr = scene
+            .door
+            .as_ref()
+            .map(Door::addr)
+            .expect("an Erlang listener");
+        let stream = TcpStream::connect(addr).expect("the listener accepts");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Self(stream)
     }

@@ -24,7 +24,7 @@ fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_door() {
 
         // The next incarnation of the same name has different pids.
         let door = scene.builder(epmd.port).expose::<Cart>().open();
-        let _door = scene.runtime.block_on(door).expect("a door");
+        let _door = scene.runtime.block_on(door).expect("an Erlang listener");
         shell.check(&[
             ("Call({a, {add_item, a, 1}})", "2"),
             (
@@ -122,7 +122,7 @@ fn a_door_that_closes_carries_out_and_answers_what_it_has_read() {
     with_shell(|_, scene, shell| {
         let asked = "monitor_node(N, true), gen_server:cast({lab, N}, wait), Last = gen_server:send_request({lab, N}, {echo, 1}), net_adm:ping(N)";
         assert_eq!(shell.ask(asked), "pong");
-        let mut closed = Box::pin(scene.door.take().expect("a door").close());
+        let mut closed = Box::pin(scene.door.take().expect("an Erlang listener").close());
         assert!(closed.as_mut().now_or_never().is_none());
         scene.gate.add_permits(1);
         scene.runtime.block_on(closed);

@@ -484,7 +484,7 @@ impl World {
                     Answer::Unavailable => "unavailable",
                     Answer::NotHosted => "not hosted",
                     Answer::Unknown => "unknown",
-                    Answer::Condemned(_) => "condemned",
+                    Answer::Condemned(_) => "quarantined",
                     Answer::Elsewhere(_) => panic!("no client gets this"),
                 };
                 *self.answers.entry(kind).or_default() += 1;

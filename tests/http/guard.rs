@@ -105,7 +105,7 @@ fn a_client_that_asks_too_often_is_told_to_wait_and_a_balancer_is_not() {
 
 #[test]
 fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("token");
     let refusal = || Token::read(&file).expect_err("it is refused").to_string();
     assert!(refusal().contains("does not exist"));

@@ -22,7 +22,7 @@ fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let door = |node| Door::open(&runtime, &cluster.node(node), |it| it.expose::<Session>());
     let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", door(node).0));
     runtime.block_on(cluster.kill(0));
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     write_token(&home.path().join(".sessions-token"));
     let mut client = Command::new("python3");
     client.arg(concat!(

@@ -70,7 +70,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
         ),
         timed
     );
-    wait_until("both servers count", || {
+    wait_until("both actors count", || {
         metric(&door, r#"statekeeper_servers{state="awake"}"#) == Some(2.0)
     });
     let text = door.text("GET /metrics");

@@ -16,7 +16,7 @@ const ROUNDS_MAX: usize = 100;
 
 pub const I1: &str = "I1: at most one node per epoch answers writes";
 pub const I1_OWN: &str = "I1': at most one node owns the key in an epoch";
-pub const HOSTED: &str = "only a node that hosts the server type owns the key";
+pub const HOSTED: &str = "only a node that hosts the actor type owns the key";
 pub const I2_ANSWER: &str = "I2: no answer misses what was acknowledged before";
 pub const I2_DURABLE: &str = "I2: some member holds all that was acknowledged";
 pub const I2_AUTHORITY: &str = "I2: the home with authority hands out all that was acknowledged";
@@ -27,9 +27,9 @@ pub const READABLE: &str =
     "after one loss every node answers reads, although members refuse copies";
 pub const ARRIVES: &str = "a move reaches its target if no message is lost";
 pub const ORDERED: &str = "the requests of a node are in flight to one node at a time";
-pub const UNBROKEN: &str = "a part never finds an invariant broken";
+pub const UNBROKEN: &str = "a shard never finds an invariant broken";
 pub const UNDEADLY: &str =
-    "a call ends at most two nodes, and the second one only when all copies are in place";
+    "a call crashes at most two nodes, and the second one only when all copies are in place";
 pub const UNSURPRISED: &str = "a home with authority is never surprised";
 
 /// Some living member of the latest view holds every operation that was acknowledged or read.
@@ -299,7 +299,7 @@ impl Model for Cfg {
         ];
         if self.deadly {
             checks.push(Property::<Self>::sometimes(
-                "a call ends two nodes",
+                "a call crashes two nodes",
                 |_, w| w.deaths == 2,
             ));
         }
@@ -330,7 +330,7 @@ impl Model for Cfg {
         // Dropping a tombstone takes two views.
         if self.deletes && (self.leaves > 0 || self.joins + self.evicts > 1) {
             checks.push(Property::<Self>::sometimes(
-                "nothing is left of a deleted server",
+                "nothing is left of a deleted actor",
                 |_, w| {
                     let is_empty = |(_, node): (u8, &Node)| {
                         node.epoch() == w.last && node.own().is_none() && node.rec().is_none()
@@ -341,7 +341,7 @@ impl Model for Cfg {
         }
         if self.rests > 0 && self.short == 0 && self.clients * self.ops + self.retries > 1 {
             checks.push(Property::<Self>::sometimes(
-                "a server at rest wakes on another node in the same epoch",
+                "a passivated actor is activated on another node in the same epoch",
                 |cfg: &Cfg, w| {
                     let woken = |(_, node): (u8, &Node)| {
                         node.own().is_some() && node.engine().rests() == 0 && w.acked != 0

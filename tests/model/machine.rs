@@ -419,7 +419,7 @@ impl Cfg {
             Effect::Cast(_)
             | Effect::CastsDropped(_)
             | Effect::BackedUp { .. }
-            | Effect::NotBackedUp { .. } => unreachable!("this server calls nobody"),
+            | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),
             Effect::Progress(epoch, Progress::Complete) => {
                 events.push_back((n, Event::Input(Input::Calm(epoch))));
             }

@@ -121,7 +121,7 @@ impl Disk {
 }
 
 pub(super) fn place_of(folder: Option<FolderId>) -> Place {
-    folder.expect("each node has a folder").0 as usize % NODES
+    folder.expect("each node has a store").0 as usize % NODES
 }
 
 impl Process {
@@ -152,7 +152,7 @@ impl Process {
     }
 
     pub(super) fn folder(&self) -> &Folder {
-        self.disks.folder().expect("each node has a folder")
+        self.disks.folder().expect("each node has a store")
     }
 
     pub(super) fn install(&mut self, disk: &mut Disk, view: &View) {
@@ -188,7 +188,7 @@ impl Process {
 
     pub(super) fn progress_for(&mut self, to: &NodeId) -> Progress {
         let progress = self.disks.progress_for(self.now, to);
-        let progress = progress.expect("each node has a folder");
+        let progress = progress.expect("each node has a store");
         self.asks = progress.asks;
         progress
     }

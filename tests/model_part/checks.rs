@@ -11,24 +11,24 @@ use crate::model::net::{KEY, Set, bit, has, index};
 /// How many ticks a quiet cluster gets to finish its remaining work.
 const QUIET_TICKS: usize = 8;
 
-pub const UNBROKEN: &str = "a part finds no invariant broken, and answers each waiter once";
+pub const UNBROKEN: &str = "a shard finds no invariant broken, and answers each waiter once";
 pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
-pub const HEARD_KEPT: &str = "no server hears of a change that is lost";
-pub const LEASED: &str = "only a node with a lease speaks to another server";
+pub const HEARD_KEPT: &str = "no actor hears of a change that is lost";
+pub const LEASED: &str = "only a node with a lease sends to another actor";
 pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
 pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
 pub const ONCE: &str = "no call and no timer changes the state twice";
-pub const RINGS: &str = "after quiet time, a timer in the state has rung";
+pub const RINGS: &str = "after quiet time, a timer in the state has fired";
 pub const TOLD: &str = "after quiet time, a watcher knows the last change";
 pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
 
-pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its server is gone";
+pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is gone";
 pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
 pub const HANDLER_WAITS: &str = "a handler waits for the backup";
 pub const HANDLER_LEAVES: &str = "a handler waits at a node that leaves";
 pub const RINGS_TWICE: &str = "two calls of the timer are under way";
-pub const RINGS_AT_REST: &str = "the timer calls a server that went to rest";
-pub const RINGS_AS_SUSPECT: &str = "the call of the timer is a suspect";
+pub const RINGS_AT_REST: &str = "the timer calls a passivated actor";
+pub const RINGS_AS_SUSPECT: &str = "the call of the timer is on probation";
 pub const TOLD_AFAR: &str = "a watcher on another node knows of all calls";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
 pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";

@@ -133,7 +133,7 @@ fn drive(test: &str, deaths: usize) {
         crashes
             .any(|line| line.contains("sum ") && line.contains("deadly") && line.contains(report))
     };
-    wait_until("a log names server and call", || {
+    wait_until("a log names actor and call", || {
         deaths < 2 || HOSTS.into_iter().any(names_the_call)
     });
     let dead: Vec<ExitStatus> = hosts.iter_mut().filter_map(ended).collect();

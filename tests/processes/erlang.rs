@@ -264,7 +264,7 @@ except ConnectionError:
     let options = |spec: Spec| spec.flag("--erlang").env("ERL_EPMD_PORT", "0");
     let (machines, cluster) = match Cluster::on_machines(&["a", "b"], options) {
         Ok(both) => both,
-        Err(reason) => return skipped("the door for Erlang from another machine", &reason),
+        Err(reason) => return skipped("the Erlang listener from another machine", &reason),
     };
     let log = cluster.sandbox.log("a");
     let (_, rest) = log

@@ -174,7 +174,7 @@ fn bad_lines_are_named_and_keep_no_others_out_and_new_players_rest() {
         assert!(error.contains(words), "{error}");
     }
     assert_eq!(cluster.node("b").lines("players"), ["ann", "cy"]);
-    wait_until("they rest", || {
+    wait_until("they are passivated", || {
         cluster.node("a").ask("whereis ann").contains("(at rest)")
     });
 }
@@ -186,7 +186,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     cluster.wait_state("a", "alone");
     let files = || {
         fs::read_dir(cluster.sandbox.path("home"))
-            .expect("a folder")
+            .expect("a directory")
             .count()
     };
     let before = files();
@@ -356,7 +356,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
     let mut overdue: Value = serde_json::from_str(RECORDED)?;
     overdue["timers"] = serde_json::json!([{"name": "late", "due_ms": 5, "call": "Open"}]);
     import(&sandbox, "a", &overdue.to_string(), "--replace")?;
-    wait_until("it rings", || {
+    wait_until("the timer fires", || {
         eval(&sandbox, "a", "export -").is_ok_and(|line| line.contains("\"most\":0"))
     });
     assert_eq!(safe.timers().await?, []);

@@ -21,7 +21,7 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
         cluster.kill9(name);
     }
     // Their stores hold players that a lacks.
-    wait_until("a waits for the folders", || {
+    wait_until("a waits for the stores", || {
         let refused = a.ask("points player1");
         refused.contains("forget b@") && refused.contains(" c@")
     });

@@ -78,7 +78,7 @@ fn a_guardian_that_is_lost_is_replaced_and_its_successor_knows_the_will() {
     let a = cluster.node("a");
     let first = a.guardian();
     signal::kill(first, Signal::SIGKILL).expect("a guardian to kill");
-    wait_until("a successor has the will", || {
+    wait_until("a successor has taken over", || {
         let log = cluster.sandbox.log("a");
         log.contains("another one has taken its place")
     });

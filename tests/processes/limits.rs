@@ -19,7 +19,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
     let sandbox = Sandbox::calm();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
     // The container's cgroup has no limit, but its parent has one.
-    fs::create_dir_all(system.join("pod/app")).expect("a folder");
+    fs::create_dir_all(system.join("pod/app")).expect("a directory");
     fs::write(system.join("pod/memory.max"), "1073741824\n").expect("a limit");
     fs::write(system.join("pod/app/memory.max"), "max\n").expect("no limit");
     fs::write(&groups, "0::/pod/app\n").expect("its group");

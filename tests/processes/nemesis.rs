@@ -55,7 +55,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
         .subsec_nanos();
     let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
     // Shown when the test fails.
-    eprintln!("to have these faults again: {SEED}={seed}");
+    eprintln!("to reproduce these faults: {SEED}={seed}");
     let mut dice = Dice(seed);
     let names = ["a", "b", "c", "d"];
     let cluster = Cluster::start(4);

@@ -56,7 +56,7 @@ fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
     command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
-    let address = wait_for("the program tells the address of its page", || {
+    let address = wait_for("the program tells the address of its dashboard", || {
         let log = sandbox.log("cluster");
         let (line, _) = log.split_once("the page: ")?.1.split_once('\n')?;
         Some(line.to_owned())
@@ -271,7 +271,10 @@ impl Drop for Browser {
     fn drop(&mut self) {
         if thread::panicking() {
             let complaints = self.complaints.join("\n");
-            eprintln!("---- the page gave {} ----\n{complaints}", self.last_seen);
+            eprintln!(
+                "---- the dashboard gave {} ----\n{complaints}",
+                self.last_seen
+            );
         }
     }
 }

@@ -94,7 +94,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
         load.wait_acknowledged(50, |reward| reward.node == "a");
     });
     let (silent, healed) = (
-        silent.expect("the cut's time"),
+        silent.expect("the partition's time"),
         healed.expect("the heal's time"),
     );
     for reward in book.iter().filter(|reward| reward.node == "a") {

@@ -26,14 +26,16 @@ fn an_idle_player_rests_in_two_records_and_wakes_where_it_is_asked() {
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         assert_eq!(a.reward(&player, 5 + number), (5 + number).to_string());
     }
-    wait_until("nobody is awake", || a.local_players().is_empty());
+    wait_until("no player is active", || a.local_players().is_empty());
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
-        let keepers = wait_for("its home has heard that it rests", || at_rest(&c, &player));
+        let keepers = wait_for("its home knows that it is passivated", || {
+            at_rest(&c, &player)
+        });
         assert_eq!(keepers.len(), 2, "{player} is kept by {keepers:?}");
         assert_eq!(c.reward(&player, 1), (6 + number).to_string());
     }
     // A player that keeps being called stays active, on the node that called it.
-    let at = wait_for("player0 is awake", || {
+    let at = wait_for("player0 is active", || {
         c.points("player0");
         c.whereis("player0")
     });
@@ -49,7 +51,7 @@ fn a_player_at_rest_survives_the_loss_of_either_of_its_nodes() {
         for player in &players {
             assert_eq!(a.reward(player, 5), "5");
         }
-        let keepers = wait_for("all are at rest", || {
+        let keepers = wait_for("all are passivated", || {
             let resting = players.iter().map(|player| at_rest(&a, player));
             resting.collect::<Option<Vec<_>>>()
         });
@@ -90,7 +92,9 @@ fn where_too_many_players_are_awake_some_rest_and_new_ones_are_refused_where_too
     });
     assert!(refused.contains("no room for a new player"), "{refused}");
     assert_ne!(a.reward("player0", 1), refused, "those that exist go on");
-    wait_until("the others rest", || a.local_players().len() <= 40);
+    wait_until("the others are passivated", || {
+        a.local_players().len() <= 40
+    });
     assert!(cluster.sandbox.log("a").contains("no room for a new name"));
     let b = cluster.node("b");
     for n in 1..=40 {

@@ -89,7 +89,7 @@ fn help_replay_and_completions_explain_and_start_no_node() {
         !sandbox
             .path("run")
             .read_dir()
-            .expect("a folder")
+            .expect("a directory")
             .any(|_| true),
         "no node has started"
     );

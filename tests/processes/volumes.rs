@@ -14,7 +14,7 @@ fn mount(folder: &Path) {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("its mode");
     };
     open(folder, 0o2770);
-    for file in fs::read_dir(folder).expect("a folder") {
+    for file in fs::read_dir(folder).expect("a directory") {
         open(&file.expect("a file").path(), 0o660);
     }
 }
@@ -24,7 +24,7 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
     let sandbox = Sandbox::calm();
     for life in 1..=3 {
         let ended = sandbox.run(&["a"], "nodes\n");
-        assert_eq!(ended.code, Some(0), "life {life}: {ended:?}");
+        assert_eq!(ended.code, Some(0), "start {life}: {ended:?}");
         let told = ended.stderr.matches("has taken that right away").count();
         // One message for the cookie, and one for the data directory.
         assert_eq!(told, if life == 1 { 0 } else { 2 }, "{ended:?}");
@@ -40,7 +40,7 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
 fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_file_is_refused() {
     let sandbox = Sandbox::calm();
     let secret = sandbox.path("secret");
-    fs::create_dir(&secret).expect("a folder");
+    fs::create_dir(&secret).expect("a directory");
     // Kubernetes mounts a secret with such links.
     let fill = "mkdir ..1 && ln -s ..1 ..data && ln -s ..data/cookie cookie && printf %032d 0 >..1/cookie && chmod 644 ..1/cookie";
     let start = |rights: &str| {

@@ -139,7 +139,7 @@ fn a_wrong_option_of_the_door_ends_the_program_before_its_node_starts() {
 #[test]
 fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log() {
     if !has("openssl") || !has("curl") {
-        return skipped("the door with TLS", "openssl or curl is not installed");
+        return skipped("the HTTP API with TLS", "openssl or curl is not installed");
     }
     let cluster = pair(|sandbox, spec| {
         make_certificate(sandbox);

@@ -379,7 +379,7 @@ impl Cluster {
             }
             Answer::Unknown => self.go_on(client, true),
             Answer::Condemned(_) => {
-                self.count("condemned by the last node");
+                self.count("quarantined by the last node");
                 if let Some(current) = &mut self.clients.current[client] {
                     // No attempt was executed, and there is no retry.
                     (current.maybe, current.id) = (false, None);

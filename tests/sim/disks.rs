@@ -216,9 +216,9 @@ impl Cluster {
                     self.tell_part(p, at, part::Input::Restore(stock));
                 }
                 self.count(match (has_disk, has_memory) {
-                    (_, true) => "survivors that go on from disks",
-                    (true, false) => "folders that count",
-                    (false, false) => "folders that do not count",
+                    (_, true) => "survivors that recover from disks",
+                    (true, false) => "stores that count",
+                    (false, false) => "stores that do not count",
                 });
             }
             Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
@@ -229,7 +229,7 @@ impl Cluster {
                 self.count("stalled disks");
             }
             Effect::AwaitQuiet | Effect::End(_) => {
-                self.books.violate("a node ends that nobody has told to")
+                self.books.violate("a node stops without being asked to")
             }
         }
     }
@@ -358,7 +358,7 @@ impl Cluster {
         (disk.synced, disk.complete) = (disk.log.len(), (cutting.cut.life, cutting.began));
         writer.has_records = false;
         if rewritten.is_some() {
-            self.count("rewrites");
+            self.count("compactions");
         }
         Some(Input::Written(Box::new(written)))
     }

@@ -227,8 +227,8 @@ impl Cluster {
     }
 
     fn cut(&mut self, pairs: Vec<(Place, Place)>) {
-        self.count("cuts");
-        self.note_fault(|| format!("cut {pairs:?}"));
+        self.count("partitions");
+        self.note_fault(|| format!("partition {pairs:?}"));
         for (a, b) in &pairs {
             self.network.cut(*a, *b);
         }
@@ -357,7 +357,7 @@ impl Cluster {
     pub fn mend(&mut self, mend: Mend) {
         match mend {
             Mend::Cuts(pairs) => {
-                self.note_fault(|| format!("mend {pairs:?}"));
+                self.note_fault(|| format!("heal {pairs:?}"));
                 for (a, b) in pairs {
                     for arrival in self.network.heal(a, b) {
                         self.after(1, Event::Arrive(arrival));

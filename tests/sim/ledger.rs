@@ -243,7 +243,7 @@ impl Run {
                 match cluster.processes.get_mut(&p).map(|it| it.sure.take()) {
                     Some(None) => Some(Doing::MakesSure(p, seen)),
                     Some(Some(true)) => {
-                        cluster.count("sure answers");
+                        cluster.count("durable answers");
                         cluster.books.on_disk.is_written(seen);
                         None
                     }

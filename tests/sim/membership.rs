@@ -156,8 +156,8 @@ impl Cluster {
             }
             members::Effect::Founded { former } => {
                 let (id, line) = (process.id().clone(), process.members.view().cluster);
-                self.note(|| format!("{id} founds {line} after {former:?}"));
-                self.count("clusters founded");
+                self.note(|| format!("{id} bootstraps {line} after {former:?}"));
+                self.count("clusters bootstrapped");
                 if let Some(before) = self.books.line.replace(line) {
                     // No store of the former cluster is left, so the new one has no open loss to report.
                     let on_disk = &mut self.books.on_disk;
@@ -172,7 +172,7 @@ impl Cluster {
                     };
                     if let Some(other) = self.processes.values().find(knows) {
                         let other = other.id();
-                        let wrong = format!("{id} founds a cluster, and {other} has the data");
+                        let wrong = format!("{id} bootstraps a cluster, and {other} has the data");
                         self.books.violate(wrong);
                     }
                     self.count("clusters lost");
@@ -220,7 +220,7 @@ impl Cluster {
                         me.id
                     )
                 });
-                self.count("lives started over");
+                self.count("new incarnations");
                 self.lives.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.books.losses.gone(id));
                 self.tell_parts(p, &Input::Dissolve { me: me.id, view });
@@ -247,7 +247,7 @@ impl Cluster {
             members::Effect::PossibleLoss { epoch, nodes } => {
                 let id = process.id().clone();
                 self.note(|| format!("{id}: possible loss in {epoch}: {nodes:?}"));
-                self.count("possible losses told");
+                self.count("possible losses reported");
                 let view = self.processes[&p].members.view().clone();
                 // See `Install`: what the node witnessed in later views says nothing about the view
                 // of this report.

@@ -232,7 +232,7 @@ impl Outages {
                 there.for_each(|it| it.paused_until = until);
             }
             1 => {
-                cluster.note_fault(|| format!("the node at {place} is cut off until {until}"));
+                cluster.note_fault(|| format!("the node at {place} is partitioned until {until}"));
                 let others = (0..PLACES).filter(|other| *other != place);
                 let pairs = Vec::from_iter(others.flat_map(|it| [(place, it), (it, place)]));
                 pairs.iter().for_each(|(a, b)| cluster.network.cut(*a, *b));

@@ -130,7 +130,7 @@ impl Cluster {
         for msg in page.0 {
             match msg {
                 Msg::Patch(_) => self.count("patches"),
-                Msg::Erase { .. } => self.count("deleted servers forgotten"),
+                Msg::Erase { .. } => self.count("tombstones dropped"),
                 Msg::Reply { answer, .. } => relayed.push(answer),
                 _ => {}
             }
@@ -262,7 +262,7 @@ impl Cluster {
                 true => self.queue(p, key, None, request),
                 false => self
                     .books
-                    .violate("a request for a server that was not started"),
+                    .violate("a request for an actor that was not started"),
             },
             Effect::Stop { key, gen_ } => {
                 if runs(&key, gen_) {
@@ -305,10 +305,10 @@ impl Cluster {
                 self.note_sync(p);
             }
             Effect::Renew(epoch) => {
-                self.count("views wanted for deleted servers");
+                self.count("views wanted for tombstones");
                 self.tell_members(p, ToMembers::Renew(epoch));
             }
-            Effect::TurnOver(_) if part + 1 == PARTS => self.count("all parts calm"),
+            Effect::TurnOver(_) if part + 1 == PARTS => self.count("all shards synced"),
             Effect::TurnOver(epoch) => self.tell_part(p, part + 1, Input::Calm(epoch)),
 
             Effect::Broken(reason) | Effect::Refused { reason, .. } => {

@@ -92,7 +92,7 @@ impl Run {
     /// harmed.
     pub(super) fn cut_power(&mut self) {
         let cluster = &mut self.cluster;
-        cluster.count("power cuts");
+        cluster.count("power losses");
         let running = Vec::from_iter(cluster.processes.values().map(|p| (p.number, p.place)));
         for (p, place) in &running {
             cluster.kill(*p, true);
@@ -112,8 +112,8 @@ impl Run {
         };
         let copy = self.copies.get(&place).filter(|_| self.swaps_folders);
         let (what, disk) = match copy {
-            Some(copy) => ("folders swapped for old copies", copy.clone()),
-            None => ("folders lost", Disk::new(FolderId(cluster.dice.roll()))),
+            Some(copy) => ("stores swapped for old copies", copy.clone()),
+            None => ("stores lost", Disk::new(FolderId(cluster.dice.roll()))),
         };
         cluster.note_fault(|| format!("{what}: {place}"));
         cluster.count(what);

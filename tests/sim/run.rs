@@ -120,7 +120,7 @@ fn settle(cluster: &mut Cluster) -> Result<(), String> {
     wait(
         cluster,
         ANSWER_MAX,
-        "timers: a timer does not ring",
+        "timers: a timer does not fire",
         have_rung,
     )
 }
@@ -162,7 +162,7 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
         })
     };
     let all_are_gone = |cluster: &mut Cluster| mortals.clone().all(|at| is_gone(cluster, at));
-    let what = "I7: something is left of a deleted server";
+    let what = "I7: something is left of a deleted actor";
     wait(cluster, HEAL_MAX, what, all_are_gone)
 }
 

@@ -114,7 +114,7 @@ fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
     for now_ms in [0, 5_000] {
         home.handle(Leased::NO, Input::Tick { now_ms });
     }
-    assert!(has_cast(&mut home), "the timer does not ring");
+    assert!(has_cast(&mut home), "the timer does not fire");
 }
 
 fn member(name: &str) -> Member {

@@ -65,7 +65,7 @@ impl Cluster {
 
     /// Queues a request at a running actor. `token`: the client, if it calls directly.
     pub(super) fn queue(&mut self, p: u64, key: Key, token: Option<u64>, request: Request) {
-        let server = self.server(p, &key).expect("the server runs");
+        let server = self.server(p, &key).expect("the actor runs");
         server.queue.push_back((token, request));
         if server.queue.len() == 1 {
             self.run_soon(p, key);
@@ -125,12 +125,12 @@ impl Cluster {
                 );
             }
             Some(Incident::Heard(news)) => {
-                self.count("news heard by servers");
+                self.count("reports received by actors");
                 self.books.casts.heard(news);
             }
-            Some(Incident::Rang { .. }) => self.count("timers rung"),
+            Some(Incident::Rang { .. }) => self.count("timers fired"),
             Some(Incident::TimerCondemned(op)) => {
-                self.count("timers condemned");
+                self.count("timers quarantined");
                 self.books.timers.condemned(op);
             }
             Some(Incident::Casts { .. }) | None => {}
@@ -145,7 +145,7 @@ impl Cluster {
         if let (Ran::Done { reply, data: None }, Some((token, _))) = (&ran, &direct)
             && process.server_may_answer(self.now, server)
         {
-            self.count("reads answered by servers");
+            self.count("reads answered by actors");
             let answer = Answer::Reply(reply.clone());
             self.owner_answers(p, part, &answer);
             return self.answer_client(*token, &answer);
@@ -166,7 +166,7 @@ impl Cluster {
     /// A handler is about to call another actor. Its own actor blocks until the shard resumes it.
     fn await_backup(&mut self, p: u64, key: Key) {
         let token = self.clients.token();
-        let process = self.processes.get_mut(&p).expect("the server runs");
+        let process = self.processes.get_mut(&p).expect("the actor runs");
         let server = &process.servers[&key];
         let (gen_, ver) = (server.gen_, server.backup.ver());
         process
@@ -199,7 +199,7 @@ impl Cluster {
         let Some((key, instance)) = process.and_then(|it| it.handlers.remove(&token)) else {
             return self
                 .books
-                .violate("casts: a part answers a handler that does not wait");
+                .violate("casts: a shard answers a handler that does not wait");
         };
         if !is_backed_up {
             return self.count("handlers that waited in vain");
@@ -286,7 +286,7 @@ impl Cluster {
             .server(p, &key)
             .and_then(|it| it.backup.last_words(|| now_ms));
         if words.is_some() {
-            self.count("last words");
+            self.count("final snapshots");
         }
         self.part(
             p,
@@ -301,7 +301,7 @@ impl Cluster {
             && driven.engine().owns(&key).is_none()
         {
             self.books.rests(driven.engine().view(), &key, &driven.me);
-            self.count("rests");
+            self.count("passivations");
         }
     }
 
@@ -313,11 +313,11 @@ impl Cluster {
         };
         let gen_ = server.gen_;
         if let Some(words) = server.backup.last_words(|| now_ms) {
-            self.count("last words");
+            self.count("final snapshots");
             let key = key.clone();
             self.part(p, part, Input::LastWords { key, gen_, words });
         }
-        self.count("servers ended");
+        self.count("actors ended");
         self.stop_server(p, &key);
         let again = self.dice.percent(50);
         if again {

@@ -22,16 +22,16 @@ pub fn input(input: &Input) -> Option<String> {
             ran,
             direct,
         } => match direct {
-            None => format!("server {key:?} of {gen_} {}", came(ran)),
+            None => format!("actor {key:?} of {gen_} {}", came(ran)),
             Some((token, request)) => format!(
-                "client {token} asked server {key:?} of {gen_}: {} and {}",
+                "client {token} asked actor {key:?} of {gen_}: {} and {}",
                 asked(request),
                 came(ran)
             ),
         },
-        Input::Casts { key, ver, .. } => format!("server {key:?} casts after version {ver}"),
-        Input::LastWords { key, .. } => format!("server {key:?} says its last words"),
-        Input::Rest { key, .. } => format!("server {key:?} may rest"),
+        Input::Casts { key, ver, .. } => format!("actor {key:?} casts after version {ver}"),
+        Input::LastWords { key, .. } => format!("actor {key:?} hands over its final snapshot"),
+        Input::Rest { key, .. } => format!("actor {key:?} may be passivated"),
         Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
         Input::Dissolve { me, .. } => format!("go on as {me}"),
         Input::Restore(_) => "takes the records of its disk".to_owned(),
@@ -119,7 +119,7 @@ fn asked(request: &Request) -> String {
         ..
     } = match Asked::of(request) {
         Asked::Call(call) => call,
-        Asked::Timer => return "ring".to_owned(),
+        Asked::Timer => return "timer".to_owned(),
         Asked::Watch => return "watch".to_owned(),
     };
     let what = match (is_read, fails) {

@@ -92,8 +92,8 @@ impl Cluster {
         let asked_at = self.books.watchers.told(p);
         self.count(
             match self.calm_since.is_some() && asked_at > self.calm_since {
-                true => "changes told in calm times",
-                false => "changes told in other times",
+                true => "changes notified in quiescent periods",
+                false => "changes notified in other periods",
             },
         );
         self.wake_watcher(p);

@@ -157,7 +157,7 @@ pub(crate) fn with_door(sandbox: &Sandbox, spec: Spec) -> Spec {
 /// Writes [`TOKEN`] into a file that only this user can read.
 pub(crate) fn write_token(file: &std::path::Path) {
     let mut draft =
-        tempfile::NamedTempFile::new_in(file.parent().expect("a folder")).expect("a file");
+        tempfile::NamedTempFile::new_in(file.parent().expect("a directory")).expect("a file");
     writeln!(draft, "{TOKEN}").expect("a file");
     draft.persist(file).expect("a file");
 }

@@ -378,7 +378,7 @@ impl World {
                 Effect::Cast(_)
                 | Effect::CastsDropped(_)
                 | Effect::BackedUp { .. }
-                | Effect::NotBackedUp { .. } => unreachable!("this server calls nobody"),
+                | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),
             }
         }
         given

@@ -37,7 +37,7 @@ pub mod checks {
     pub const I4: &str = "I4: after quiet time every node serves";
     pub const V1: &str = "V1: no epoch has two views";
     pub const V2: &str = "V2: an evicted identity is in no later view";
-    pub const V3: &str = "V3: whoever is known dead has no part in this line of views any more";
+    pub const V3: &str = "V3: whoever is known dead is no longer a member of this cluster";
     pub const L1: &str = "L1: a serving node is in every decided view";
     pub const UNBROKEN: &str = "the machines never find an invariant broken";
     pub const C1: &str = "C1: no two clusters serve";
@@ -50,7 +50,7 @@ pub mod goals {
     pub const RECOVERED: &str = "all is well after the last disturbance";
     pub const REJOINED: &str = "an evicted node comes back";
     pub const WITNESSED: &str = "the dead are evicted before their lease is over";
-    pub const TOLD: &str = "a node says that something may be lost";
+    pub const TOLD: &str = "a node reports a possible loss";
     pub const LEFT: &str = "a node leaves";
 }
 

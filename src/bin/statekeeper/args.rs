@@ -443,7 +443,7 @@ impl Args {
             return Err(definition().error(ErrorKind::ArgumentConflict, why));
         }
         if args.eval.is_some() && args.remsh.is_none() {
-            let why = "--eval needs --remsh NODE_NAME: it has a node that runs already carry out a command";
+            let why = "--eval needs --remsh NODE_NAME: it runs a command on a running node";
             return Err(definition().error(ErrorKind::MissingRequiredArgument, why));
         }
         if (args.keep || args.sure)

@@ -136,7 +136,7 @@ impl Children {
             };
             if let Some(last) = (count + 1..u8::MAX).rfind(is_awaited) {
                 bail!(
-                    "this cluster had {last} nodes, and needs their folders; start it with --cluster {last} --keep, or name another data directory (--data)"
+                    "this cluster had {last} nodes, and needs their stores; start it with --cluster {last} --keep, or name another data directory (--data)"
                 );
             }
             if Instant::now() > deadline {
@@ -262,7 +262,7 @@ impl Switchboard {
                 .iter_mut()
                 .find(|it| it.name == *name && !it.process.is_running());
             let Some(ended) = ended.filter(|_| !self.muted.load(Ordering::Relaxed)) else {
-                bail!("{name} runs already, or the cluster ends");
+                bail!("{name} is already running, or the cluster is shutting down");
             };
             let (child, started) = self.spawn(name.clone())?;
             *ended = child;
@@ -327,7 +327,7 @@ async fn listens(name: &NodeName, started: Started) -> Result<NodeName> {
         Ok(Ok(Ok(whole))) => Ok(NodeName::new(whole)),
         Ok(Ok(Err(why))) => bail!("{name} could not start: {why}"),
         Ok(Err(_)) => bail!(
-            "{name} could not start; '{} {name}' alone may tell why",
+            "{name} could not start; '{} {name}' alone may show why",
             program()
         ),
         Err(_) => bail!("{name} does not listen after {LISTEN_MAX:?}; is the machine overloaded?"),

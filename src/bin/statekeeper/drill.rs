@@ -79,7 +79,7 @@ async fn bearable(node: &Node) -> Result<u64, String> {
             .ok()
             .flatten();
         let vitals = vitals.ok_or_else(|| {
-            format!("{member} does not tell how it is; see its log, or upgrade it")
+            format!("{member} does not report its vitals; see its log, or upgrade it")
         })?;
         if let Some(alarm) = vitals.alarms.iter().find(|it| forbids_a_drill(it.kind)) {
             return Err(format!("{member} has the alarm {alarm}"));
@@ -111,7 +111,7 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
     }
     let mut healed = heal(node, epoch, killed).await;
     if node.vitals().nodes_lost == lost {
-        healed = Err(format!("{name} was not seen to end; see its log"));
+        healed = Err(format!("{name} was not seen to exit; see its log"));
     }
     let counts = load.end().await;
     let again = start_again(node, victim).await;
@@ -123,7 +123,7 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
             "THE DRILL HAS FAILED; keep the logs of all nodes, and report this: {}",
             report(name, &counts, healed, again).join("; ")
         )),
-        (Err(why), _) | (_, Err(why)) => Err(format!("the drill has broken off: {why}; {again}")),
+        (Err(why), _) | (_, Err(why)) => Err(format!("the drill was aborted: {why}; {again}")),
     }
 }
 
@@ -132,7 +132,7 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
 async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
     let has_gone_on = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
     let view = timeout(HEAL_MAX, node.wait_for(has_gone_on)).await;
-    let view = view.map_err(|_| "the cluster has not gone on; 'view' says why".to_owned())?;
+    let view = view.map_err(|_| "the cluster has not failed over; 'view' says why".to_owned())?;
     let backups = node.vitals().backups;
     if view.members.len() as u64 <= backups {
         return Ok(format!(

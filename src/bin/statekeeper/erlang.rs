@@ -43,7 +43,7 @@ impl Options {
         let has_use = self.is_on || self.cookie_file.is_none();
         ensure!(
             has_use,
-            "--erlang-cookie-file opens no door by itself; add --erlang"
+            "--erlang-cookie-file does not start the Erlang listener by itself; add --erlang"
         );
         Ok(())
     }

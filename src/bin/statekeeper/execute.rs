@@ -157,6 +157,6 @@ fn or_node(node: &Node, name: &str, error: String) -> String {
         return error;
     }
     render::error(&format!(
-        "{name} is a node, not a player: 'view' tells how it is; it ends with its process, or with 'leave' in its shell"
+        "{name} is a node, not a player: 'view' shows its state; it ends with its process, or with 'leave' in its shell"
     ))
 }

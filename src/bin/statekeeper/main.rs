@@ -196,7 +196,7 @@ async fn attach(name: &str, args: &Args, log: &Log) -> Result<bool> {
     if let Some(line) = &args.eval {
         return Ok(!shell::run_one(&place, line).await);
     }
-    let mut signals = Signals::new().context("cannot heed signals")?;
+    let mut signals = Signals::new().context("cannot install signal handlers")?;
     let ended = shell::run(&place, log, &mut signals, args.concurrent).await?;
     Ok(!ended.failed)
 }
@@ -218,7 +218,7 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
 
 /// Runs one node: startup, shell, graceful shutdown. Returns whether it succeeded.
 async fn run(args: &Args, log: &Log) -> Result<bool> {
-    let mut signals = Signals::new().context("cannot heed signals")?;
+    let mut signals = Signals::new().context("cannot install signal handlers")?;
     let (node, children, erlang) = tokio::select! {
         started = Box::pin(start(args, log)) => started?,
         // The select has dropped `start` by now, which killed the children.
@@ -392,7 +392,7 @@ fn nobody_yet(name: &NodeName, args: &Args) -> String {
         _ => format!("; these do: {}", others.join(", ")),
     };
     format!(
-        "{name} waits: nobody else of its list ({list}) runs here yet, as this user and with this data folder{others}"
+        "{name} waits: nobody else of its list ({list}) runs here yet, as this user and with this data directory{others}"
     )
 }
 
@@ -450,7 +450,7 @@ async fn end(
         _ if leave == Leave::Together => render::left(Ok(())),
         Ok(result) => render::left(result),
         Err(_) => Err(render::error(&format!(
-            "not handed over within {patience:?}; the node ends all the same"
+            "not handed over within {patience:?}; the node exits anyway"
         ))),
     };
     // After a failure, its reason is printed later and is more specific.

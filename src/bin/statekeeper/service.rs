@@ -40,7 +40,7 @@ pub(crate) fn ready(node: &Node) {
                 News::Stopping => notify(&[NotifyState::Stopping]),
             };
             if let Err(error) = told {
-                tracing::warn!(%error, "systemd cannot be told");
+                tracing::warn!(%error, "cannot notify systemd");
             }
         }
     });

@@ -126,7 +126,8 @@ pub(crate) async fn run(
     let mut editor = Editor::start(place, log)?;
     if let Place::There(node) = place {
         let name = node.name();
-        let about = format!("attached to {name}: 'quit' or Ctrl-D detaches, and the node goes on");
+        let about =
+            format!("attached to {name}: 'quit' or Ctrl-D detaches, and the node keeps running");
         let _ = print(&[about]);
     }
     let ended = tokio::select! {

@@ -96,7 +96,9 @@ async fn status(node: Option<&str>, data: Option<&Path>) -> ExitCode {
     };
     let nodes = match found {
         Ok(nodes) if nodes.is_empty() => {
-            return failed(&"no node runs here, as this user and with this data folder (--data)");
+            return failed(
+                &"no node runs here, as this user and with this data directory (--data)",
+            );
         }
         Ok(nodes) => nodes,
         Err(error) => return failed(&error),

@@ -46,7 +46,7 @@ const EXAMPLES: [(&str, &str); 11] = [
     ),
     (
         "{} --remsh app_node1",
-        "a shell in a node that runs already, also as a service",
+        "a shell in a running node, also in a service",
     ),
     ("{} --remsh app_node1 --eval view", "one command there"),
     (
@@ -59,13 +59,13 @@ const EXAMPLES: [(&str, &str); 11] = [
     ),
     (
         "{} replay FILE",
-        "what a player crashed on, again; the log names the file",
+        "reproduces a player's crash; the log names the file",
     ),
 ];
 
 const NOTES: &str = "\
 The shell's commands: type 'help' in it. RUST_LOG refines --log, for example RUST_LOG=statekeeper=debug.
-A node that is called like one of the commands above needs its host: help@HOST.
+A node that is named like one of the commands above needs its host: help@HOST.
 Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command of a script failed; 65 bad arguments.";
 
 /// The binary's name as the user invoked it.
@@ -106,7 +106,7 @@ pub(crate) fn notes() -> String {
 fn examples() -> String {
     let program = program();
     let build = script().map(|script| {
-        let about = "builds the program anew, and starts nothing; running nodes go on";
+        let about = "rebuilds the binary, and starts nothing; running nodes keep running";
         (format!("{script} {BUILD}"), about)
     });
     let examples = EXAMPLES.map(|(example, about)| (example.replace("{}", &program), about));

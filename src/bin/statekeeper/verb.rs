@@ -142,7 +142,7 @@ impl Verb {
                 erlang: "interface:reward_player(<<\"player1\">>, 5).",
                 example: "reward_player player1 5",
                 about: "adds points and shows the new total",
-                details: "Adds AMOUNT to the player's points. An AMOUNT that is no integer crashes the player's actor. Asked again with the same --id, on any node, it counts once: take a long random number, which nobody else takes.",
+                details: "Adds AMOUNT to the player's points. An AMOUNT that is not an integer crashes the player's actor. A retry with the same --id, on any node, counts only once: use a long random number, so that it is unique.",
             },
             Self::Points => Entry {
                 name: "points",
@@ -158,7 +158,7 @@ impl Verb {
                 erlang: "interface:players().",
                 example: "players pl",
                 about: "lists the players of the whole cluster",
-                details: "Lists the names of all players in the cluster, or of those that begin with BEGINNING. A person gets the first 100, and the line that shows the next ones; a script gets all.",
+                details: "Lists the names of all players in the cluster, or of those that begin with BEGINNING. An interactive shell shows the first 100 and the command for the next page; a script gets all.",
             },
             Self::LocalPlayers => Entry {
                 name: "local_players",
@@ -166,15 +166,15 @@ impl Verb {
                 erlang: "interface:local_players().",
                 example: "local_players",
                 about: "lists the players of this node",
-                details: "Lists the players that are awake on this node, with their points. 'players' lists those at rest and on other nodes, too.",
+                details: "Lists the players that are active on this node, with their points. 'players' also lists passivated players and those on other nodes.",
             },
             Self::Whereis => Entry {
                 name: "whereis",
                 arguments: "PLAYER",
                 erlang: "whereis(<<\"player1\">>).",
                 example: "whereis player1",
-                about: "tells the nodes of a player and its keeper",
-                details: "Tells the node of the player, the node of its keeper, and how often its state was written.",
+                about: "shows the nodes of a player and its keeper",
+                details: "Shows the node of the player, the node of its keeper, and the version of its state.",
             },
             Self::View => Entry {
                 name: "view",
@@ -190,7 +190,7 @@ impl Verb {
                 erlang: "counters().",
                 example: "counters",
                 about: "shows players, memory, queues and refusals",
-                details: "Shows how many players this node has, with the copies that it keeps and those at rest (--players-max limits them), how many bytes of requests wait on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk is behind and how much it has. Of the network, in a healthy cluster only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+                details: "Shows how many players this node has, including backups and passivated ones (--players-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
             },
             Self::Alarms => Entry {
                 name: "alarms",
@@ -198,7 +198,7 @@ impl Verb {
                 erlang: "alarms().",
                 example: "alarms",
                 about: "lists what needs an operator",
-                details: "Lists the alarms of this node, each with its beginning and what to do. An alarm ends by itself when its cause does.",
+                details: "Lists the alarms of this node, each with its start time and what to do. An alarm ends by itself when its cause does.",
             },
             Self::Drill => Entry {
                 name: "drill",
@@ -224,7 +224,7 @@ impl Verb {
                 erlang: "interface:delete_player(<<\"player1\">>).",
                 example: "delete_player player1",
                 about: "deletes a player and its points for good",
-                details: "Deletes a player with its points and its backups, wherever it is. The next reward begins a new one at 0. Asked again with the same --id, it deletes no player that came later.",
+                details: "Deletes a player with its points and its backups, wherever it is. The next reward creates a new one at 0. A retry with the same --id does not delete a player that was created later.",
             },
             Self::Export => Entry {
                 name: "export",
@@ -232,7 +232,7 @@ impl Verb {
                 erlang: "export(\"players.jsonl\").",
                 example: "export players.jsonl",
                 about: "writes all players into a new file",
-                details: "Writes each server of the cluster, such as a player, as one line of JSON, while clients go on. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
+                details: "Writes each actor of the cluster, such as a player, as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
             },
             Self::Import => Entry {
                 name: "import",
@@ -240,7 +240,7 @@ impl Verb {
                 erlang: "import(\"players.jsonl\").",
                 example: "import players.jsonl",
                 about: "reads what 'export' has written",
-                details: "Creates the servers of a file that 'export' has written, in this cluster or another one. A server that exists stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
+                details: "Creates the actors of a file that 'export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
             },
             Self::Forget => Entry {
                 name: "forget",
@@ -248,15 +248,15 @@ impl Verb {
                 erlang: "forget('app_node3@host').",
                 example: "forget app_node3",
                 about: "vouches that nodes are gone for good",
-                details: "Vouches that nodes are gone for good, so that nobody waits for them, nor for their folders. What only they had is lost.",
+                details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost.",
             },
             Self::AcceptLoss => Entry {
                 name: "accept_loss",
                 arguments: "",
                 erlang: "accept_loss().",
                 example: "accept_loss",
-                about: "goes on although something may be lost",
-                details: "Goes on where nodes refuse since something may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: the players that only these had begin anew. Where they have gone on, it ends their notice POSSIBLE LOSS.",
+                about: "continues although data may be lost",
+                details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: players stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
             },
             Self::WaitSafe => Entry {
                 name: "wait_safe",
@@ -273,7 +273,7 @@ impl Verb {
                 erlang: "rebalance().",
                 example: "rebalance",
                 about: "spreads the busy players now, and waits",
-                details: "Has all members move busy players now, to their callers or to nodes with less load, and tells how many \
+                details: "Makes all members move busy players now, to their callers or to nodes with less load, and reports how many \
                           have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
             },
             Self::StopAll => Entry {
@@ -282,8 +282,8 @@ impl Verb {
                 erlang: "stop_all().",
                 example: "stop_all",
                 about: "stops the whole cluster, losing nothing",
-                details: "All members write everything to their disks, and end. When all are started again, they go on from there. \
-                          If a member has no disk, or one that takes nothing, no node stops.",
+                details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
+                          If a member has no disk, or one that rejects writes, no node stops.",
             },
             Self::Leave => Entry {
                 name: "leave",
@@ -307,7 +307,7 @@ impl Verb {
                 erlang: "q().",
                 example: "quit",
                 about: "ends this shell",
-                details: "Ends this shell; so do exit, Ctrl-D and the end of the input. The node that the shell started with it leaves. A node that the shell is attached to (--remsh) goes on.",
+                details: "Ends this shell; so do exit, Ctrl-D and the end of the input. A node that was started with the shell leaves. A node that the shell is attached to (--remsh) keeps running.",
             },
         }
     }

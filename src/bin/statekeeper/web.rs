@@ -47,7 +47,7 @@ impl Door {
         if options.addr.is_none() && !is_cluster {
             ensure!(
                 options.cert.is_none(),
-                "--http-cert opens no door by itself; add --http ADDR:PORT"
+                "--http-cert does not start the HTTP API by itself; add --http ADDR:PORT"
             );
             return Ok(None);
         }
@@ -124,7 +124,7 @@ impl Door {
         }
         tokio::spawn(connections::serve(self.listener, self.tls, http.service()));
         Ok([
-            format!("the page: {site}/?token={in_url}"),
+            format!("dashboard: {site}/?token={in_url}"),
             format!(
                 "a reward: curl {site}/servers/player/player1 -H \"Authorization: Bearer {in_line}\" -H 'Content-Type: application/json' -d '{{\"Reward\": [5]}}'"
             ),
@@ -175,7 +175,7 @@ fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor> {
 fn flaw(error: &pem::Error) -> String {
     match error {
         pem::Error::MissingSectionEnd { .. } | pem::Error::IllegalSectionStart { .. } => {
-            "it is cut off, or damaged".to_owned()
+            "it is truncated or damaged".to_owned()
         }
         other => other.to_string(),
     }

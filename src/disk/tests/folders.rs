@@ -14,7 +14,7 @@ fn try_take(data: &Data, node: &str) -> Result<Place, Error> {
 
 #[track_caller]
 fn take(data: &Data, node: &str) -> Place {
-    try_take(data, node).expect("a folder")
+    try_take(data, node).expect("a store directory")
 }
 
 fn name(place: &Place) -> &str {
@@ -51,7 +51,7 @@ fn a_newcomer_takes_a_free_folder_before_it_creates_one() {
     let [first, second, third] = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
     let gone = first.dir().to_owned();
     drop((first, third));
-    fs::remove_dir_all(gone).expect("the folder is removed");
+    fs::remove_dir_all(gone).expect("the directory is removed");
     let newcomer = take(&data, "a@four");
     assert_eq!(name(&newcomer), "a~3.disk");
     assert_eq!(name(&take(&data, "a@five")), "a.disk");
@@ -93,7 +93,7 @@ fn a_second_node_of_the_same_name_is_refused() {
 fn the_folder_of_a_later_release_is_left_alone() {
     let data = Data::new();
     let dir = data.0.path().join("a.disk");
-    fs::create_dir(&dir).expect("a folder");
+    fs::create_dir(&dir).expect("a store directory");
     let label = "statekeeper folder, format 2\nid 01\nnode a@one\n";
     replace(&dir.join("folder"), label);
     let before = tree(data.0.path());

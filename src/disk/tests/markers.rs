@@ -15,7 +15,10 @@ fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
         data.open().0.note_refusal(has_refused);
         let (store, contents, _) = data.open();
         assert_eq!(contents.found.has_refused, has_refused);
-        assert!(!store.has_lost(), "a full disk has no room for a rewrite");
+        assert!(
+            !store.has_lost(),
+            "a full disk has no room for a compaction"
+        );
     }
 }
 

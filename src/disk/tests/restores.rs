@@ -205,7 +205,7 @@ fn on_another_host_a_store_gets_a_new_id_only_if_nobody_knows_it() -> Result<(),
         assert_eq!(
             note.seats.is_empty(),
             is_new,
-            "a note would wait for the old id"
+            "a manifest would wait for the old id"
         );
     }
     Ok(())

@@ -100,7 +100,7 @@ impl Three {
         }
         for to in self.members().into_iter().filter(|to| *to != node) {
             let progress = self.nodes[node].progress_for(self.now, &id(to));
-            self.nodes[to].hear(self.now, &id(node), progress.expect("a folder"));
+            self.nodes[to].hear(self.now, &id(node), progress.expect("a store"));
         }
     }
 
@@ -110,7 +110,7 @@ impl Three {
 
     /// The store of that node, as its next process finds it.
     fn folder(&self, node: usize) -> Folder {
-        let folder = self.nodes[node].folder().expect("a folder");
+        let folder = self.nodes[node].folder().expect("a store");
         Folder::new(folder.id, folder.found.clone())
     }
 }

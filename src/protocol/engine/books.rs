@@ -53,7 +53,7 @@ impl Origin {
 
 /// A request that is counted against the quota, and not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[must_use = "the books count a request until they finish or discard it"]
+#[must_use = "a request is counted until it is finished or discarded"]
 pub(super) struct Pending {
     origin: Origin,
     request: Request,
@@ -116,7 +116,7 @@ impl Pending {
 
 /// A request that was handled, and whose reply waits for the keepers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[must_use = "the books count a reply until they send or drop it"]
+#[must_use = "a reply is counted until it is sent or dropped"]
 pub(super) struct Handled {
     ver: u64,
     /// Whether the request changed nothing, and is not a retry of one that may have been a write.
@@ -155,7 +155,7 @@ impl Handled {
 
 /// A client's query for the location of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[must_use = "the books count a question until they close it"]
+#[must_use = "a query is counted until it is closed"]
 pub(super) struct Question(Key);
 
 impl Question {
@@ -370,11 +370,11 @@ impl Books {
         let open_ids_wait = self.issuer.open().all(|id| ids.contains(&id));
         [
             ("the number of requests", self.pending == all.len()),
-            ("their bytes", self.bytes == bytes),
+            ("the pending bytes", self.bytes == bytes),
             ("the requests of peers", has_those_of_peers),
-            ("the ids that may be asked for again", open_ids_wait),
+            ("the ids that may be retried", open_ids_wait),
             ("the limit of requests", self.pending <= self.pending_max),
-            ("the limit of questions", questions <= self.pending_max),
+            ("the limit of locate queries", questions <= self.pending_max),
         ]
     }
 

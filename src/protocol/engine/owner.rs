@@ -37,7 +37,7 @@ impl Owner<'_> {
         match self.own.running_mut().pop_front() {
             Some(pending) => self.record(leased, pending, ran, out),
             None => out.push(Effect::Broken(format!(
-                "the server {:?} of generation {} reported an outcome; expected none, since it has no request",
+                "the actor {:?} of generation {} reported an outcome; expected none, since it has no request",
                 self.own.key(), self.own.gen_
             ))),
         }

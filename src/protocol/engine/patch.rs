@@ -112,7 +112,7 @@ mod tests {
                 ..Snapshot::default()
             };
             let mut written = Vec::new();
-            growing::write(&snapshot, &mut written).expect("it has a form");
+            growing::write(&snapshot, &mut written).expect("it serializes");
             written
         };
         let mut before = (0..REMEMBERED_IDS).map(&mut call).last().expect("many");

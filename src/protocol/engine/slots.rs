@@ -491,10 +491,10 @@ impl Slots {
             table.place_of(key.borrowed()).is_some_and(is_stale) || self.fits(cx, &key, slot)
         });
         [
-            ("what the table knows of slots", table.is_tagged()),
-            ("the slots that were looked at", all_fit),
+            ("the roles in the slot table", table.is_tagged()),
+            ("the reconciled slots", all_fit),
             (
-                "the bytes and the unsettled keys",
+                "the bytes and the under-replicated keys",
                 self.inventory.is_counted(),
             ),
         ]

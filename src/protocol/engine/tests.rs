@@ -121,7 +121,7 @@ impl Fixture {
     pub(super) fn step(&mut self, input: Input) -> Vec<Effect> {
         let mut out = Vec::new();
         self.engine.handle(self.leased, input, &mut out);
-        self.engine.audit().expect("the books are right");
+        self.engine.audit().expect("the audit passes");
         out
     }
 

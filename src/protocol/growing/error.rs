@@ -10,11 +10,11 @@ pub enum Error {
     #[error("a later release wrote it; upgrade this node")]
     NotKnown,
     /// No release writes such bytes.
-    #[error("it is cut off, or makes no sense")]
+    #[error("it is truncated or malformed")]
     Malformed,
     /// The type contains something that the codec does not support: a map, a float, a signed
     /// number, or a list of unknown length.
-    #[error("its type has no such form")]
+    #[error("the codec does not support its type")]
     NoForm,
 }
 

@@ -72,7 +72,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
         .filter(|it| *it > epoch)
     {
         return wrong(format!(
-            "tells of a loss in epoch {after}; expected one that has begun"
+            "reports a loss in epoch {after}; expected one that has begun"
         ));
     }
     let lists = restored.into_iter().flat_map(|it| {
@@ -165,31 +165,31 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
     if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
         let most = EPOCH_MAX / 2 - 1;
         return Err(format!(
-            "a greeting has a folder of epoch {epoch}; expected at most {most}"
+            "a hello has a store of epoch {epoch}; expected at most {most}"
         ));
     }
     if let Some(note) = folder.map(Folder::note) {
         check_losses(note.epoch, &note.losses, &note.outages)
-            .map_err(|what| format!("the note in a greeting {what}"))?;
+            .map_err(|what| format!("the manifest in a hello {what}"))?;
     }
     let lists = [
         ("known nodes", greeting.known.len()),
         ("invitations", greeting.seen.len()),
         ("forgotten nodes", greeting.forgotten.len()),
         ("listed nodes", greeting.listed.as_ref().map_or(0, Vec::len)),
-        ("folders that nobody waits for", greeting.unawaited.len()),
-        ("members in its note", seats.len()),
+        ("stores that nobody waits for", greeting.unawaited.len()),
+        ("members in its manifest", seats.len()),
     ];
     if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
         return Err(format!(
-            "a greeting has {count} {what}; expected at most {LINKS_MAX}"
+            "a hello has {count} {what}; expected at most {LINKS_MAX}"
         ));
     }
     let known = greeting.known.iter().map(|member| &member.id);
     let mut lives = known
         .chain(&greeting.forgotten)
         .chain(seats.iter().map(|seat| &seat.life));
-    lives.try_for_each(|id| check_life("a greeting", id))?;
+    lives.try_for_each(|id| check_life("a hello", id))?;
     greeting.view.as_ref().map_or(Ok(()), check_view)
 }
 

@@ -203,7 +203,7 @@ fn freed_memory_counts_as_free_until_it_is_returned_or_taken_again() {
     assert_eq!(
         gauge.sample(950, 500),
         650,
-        "the program's own memory counts"
+        "the application's own memory counts"
     );
     assert_eq!(gauge.sample(650, 500), 650, "the allocator returns it");
     assert_eq!(gauge.sample(750, 600), 750);

@@ -124,7 +124,7 @@ impl Schedule {
         let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
         if count > TIMERS_MAX.max(self.named().count()) {
             return Err(format!(
-                "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more servers"
+                "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more actors"
             ));
         }
         new.into_iter().for_each(|timer| next.insert(timer));

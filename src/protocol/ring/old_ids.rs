@@ -86,7 +86,7 @@ impl TryFrom<Written> for OldIds {
     /// Accepts data from a peer if it has only complete ids and batches.
     fn try_from(Written(told, age, open, closed): Written) -> Result<Self, &'static str> {
         if open.len() % ID != 0 || open.len() >= BATCH * ID || closed.len() % BATCH_BYTES != 0 {
-            return Err("an old id is cut off");
+            return Err("an old id is truncated");
         }
         Ok(Self {
             told,

@@ -203,7 +203,7 @@ fn requests_without_a_clients_id_push_out_none() {
     (0..3 * RING_LEN).for_each(|_| ring.note(issuer.issue(), 0, b""));
     assert_eq!(ring.judge(first, Planted::NONE), Known::Replied(b"first"));
     assert_eq!(ring.len(), RING_LEN + 1);
-    assert!(!ring.is_aging(), "nothing here has to be told the time");
+    assert!(!ring.is_aging(), "no id here can expire");
 }
 
 /// The view changes while requests are in flight, and their nodes retransmit them.

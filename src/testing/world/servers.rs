@@ -198,7 +198,7 @@ impl Servers {
         let slot = self
             .slots
             .get_mut(place)
-            .expect("a part gives calls only to servers that it has");
+            .expect("a shard gives calls only to its own actors");
         slot.queue.push_back(request);
     }
 

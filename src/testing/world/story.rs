@@ -106,7 +106,7 @@ impl Story {
         if !is_whole {
             let _ = write!(
                 text,
-                "\nTo repeat this run and hear all of it, give the range {seed}..{} for the seeds.",
+                "\nTo repeat this run with its full trace, give the range {seed}..{} for the seeds.",
                 seed + 1
             );
         }
@@ -124,7 +124,7 @@ impl Story {
     pub(super) fn name(&self, key: &Key) -> String {
         format!(
             "{} '{}'",
-            self.types.name_of(key).unwrap_or("the server"),
+            self.types.name_of(key).unwrap_or("the actor"),
             key.name()
         )
     }

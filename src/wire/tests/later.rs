@@ -25,7 +25,7 @@ use crate::protocol::view::{Recovery, View};
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(value, &mut bytes).expect("it has a form");
+    growing::write(value, &mut bytes).expect("it serializes");
     bytes
 }
 
@@ -217,7 +217,7 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
     };
     let old = members::Msg::Greeting(Box::new(old));
     let ToMembers::Greeting { mut former, .. } = read(&old) else {
-        panic!("a greeting");
+        panic!("a hello");
     };
     assert_eq!(former, []);
     former.push((ClusterId(1), Epoch(3)));

@@ -119,11 +119,11 @@ pub(crate) fn check<T: PartialEq + Debug>(
             .iter()
             .map(|(name, sample)| (*name, write(sample)))
             .collect();
-        fs::create_dir_all(folder().join(NEXT)).expect("a folder");
+        fs::create_dir_all(folder().join(NEXT)).expect("a directory");
         fs::write(of(NEXT), text_of(&lines)).expect("a file");
     }
-    for release in fs::read_dir(folder()).expect("a folder of releases") {
-        let release = release.expect("a folder").file_name();
+    for release in fs::read_dir(folder()).expect("a directory of releases") {
+        let release = release.expect("a directory").file_name();
         let release = release.to_string_lossy();
         // An old release may not have had such messages.
         let text = match fs::read_to_string(of(&release)) {
@@ -147,7 +147,7 @@ pub(crate) fn check_growing<T: Serialize + DeserializeOwned + PartialEq + Debug>
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(value, &mut bytes).expect("it has a form");
+    growing::write(value, &mut bytes).expect("it serializes");
     bytes
 }
 

@@ -148,7 +148,7 @@ fn a_later_format_is_refused_and_stays_untouched() {
         let ended = start_alone(&stage);
         assert_eq!(ended.code, Some(1), "{ended:?}");
         assert!(ended.stderr.contains("a later release wrote"), "{ended:?}");
-        assert!(files(&folder) == before, "the node has changed the folder");
+        assert!(files(&folder) == before, "the node has changed the store");
         fs::write(folder.join(path), &ours[path]).expect("a file");
     }
     stage.come_back(&ABC);

@@ -211,7 +211,7 @@ impl Stage {
             .recursive(true)
             .mode(0o700)
             .create(&folder)
-            .expect("a folder");
+            .expect("a directory");
         fs::write(folder.join("fault"), fault).expect("a file");
     }
 

@@ -59,7 +59,7 @@ fn stop_together(stop: impl Fn(&Stage)) {
         assert!(line.contains("had written everything"), "{line}");
         let log = stage.cluster.sandbox.log(name);
         assert!(log.contains("has stopped together with the others"));
-        let (_, read) = line.split_once("has read ").expect("a number of servers");
+        let (_, read) = line.split_once("has read ").expect("a number of actors");
         let read: Option<usize> = read.split(' ').next().and_then(|it| it.parse().ok());
         // A node has two thirds, and would have all after a handover. The import has gone through a, which may have more.
         assert!(

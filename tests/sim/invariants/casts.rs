@@ -24,7 +24,7 @@ impl Casts {
         };
         match self.0.iter().find(|news| news.key == key && !is_true(news)) {
             Some(news) => Err(format!(
-                "casts: a server has heard {news:?}, and that key is {log:?}"
+                "casts: an actor has observed {news:?}, and that key is {log:?}"
             )),
             None => Ok(()),
         }

@@ -23,7 +23,7 @@ pub fn gives_up(
     if is_owed(asked_at, calm_since) {
         let hint = hint.map_or("nobody".to_owned(), NodeId::to_string);
         return Err(format!(
-            "hints: a calm cluster does not answer operation {op} of {asked_at}, whose hint names {hint}"
+            "hints: a quiescent cluster does not answer operation {op} of {asked_at}, whose hint names {hint}"
         ));
     }
     Ok(())

@@ -140,7 +140,7 @@ impl OnDisk {
         }
         for (at, what) in &self.wrong {
             if self.told_at < Some(*at) || !may_lose {
-                return Err(format!("disks: {what}, and no node has told a loss"));
+                return Err(format!("disks: {what}, and no node has reported a loss"));
             }
             if !is_reported && self.accepted_at < Some(*at) {
                 return Err(format!("disks: {what}, and the report has ended by itself"));

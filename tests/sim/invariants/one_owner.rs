@@ -17,7 +17,7 @@ impl OneOwner {
         let member = view.members.iter().find(|member| member.id == *node);
         if member.is_some_and(|member| !member.hosts.has(key.kind())) {
             return Err(format!(
-                "{node} owns {key:?}, whose server type it does not host"
+                "{node} owns {key:?}, whose actor type it does not host"
             ));
         }
         let at = (view.cluster, view.epoch, key.clone());

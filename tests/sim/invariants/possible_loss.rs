@@ -178,7 +178,7 @@ impl PossibleLoss {
         let is_machine = self.are_one_machine(gone.iter(), whole.iter());
         if !forced && (are_few || is_machine && !self.newcomers.contains(node)) {
             return Err(format!(
-                "possible loss: {node} misses only {gone:?}, which its copies stand"
+                "possible loss: {node} misses only {gone:?}, which its backups cover"
             ));
         }
         Ok(())

@@ -20,7 +20,7 @@ impl Timers {
     pub fn of_last_read(&self, Counted { key, timer, .. }: &Counted) -> Verdict {
         match timer.filter(|op| !self.0.contains(op)) {
             Some(op) => Err(format!(
-                "timers: the timer of operation {op} of key {key} is gone, and has not rung"
+                "timers: the timer of operation {op} of key {key} is gone, and has not fired"
             )),
             None => Ok(()),
         }
@@ -31,10 +31,10 @@ impl Timers {
 pub fn rings(due_ms: u64, now_ms: u64, log: &[OpId]) -> Verdict {
     let (ring, before) = log.split_last().expect("the call is in the log");
     if before.contains(ring) {
-        return Err(format!("timers: {ring} has rung twice: {log:?}"));
+        return Err(format!("timers: {ring} has fired twice: {log:?}"));
     }
     if now_ms < due_ms {
-        return Err(format!("timers: {ring} rings {} ms early", due_ms - now_ms));
+        return Err(format!("timers: {ring} fires {} ms early", due_ms - now_ms));
     }
     Ok(())
 }

@@ -71,7 +71,7 @@ impl Watchers {
             if let Some(at) = changed_at.filter(|at| *asked_at > since && now > at + TOLD_WITHIN_MS)
             {
                 return Err(format!(
-                    "watchers: process {process} asked for key {key} at {asked_at}, and is not told of the change at {at}"
+                    "watchers: process {process} asked for key {key} at {asked_at}, and is not notified of the change at {at}"
                 ));
             }
         }

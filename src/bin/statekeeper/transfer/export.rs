@@ -114,8 +114,8 @@ impl Begun {
             .suffix(".part")
             .tempfile_in(folder(&wanted));
         let file = file.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => "its folder does not exist".to_owned(),
-            kind => format!("its folder takes no file: {kind}"),
+            io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
+            kind => format!("no file can be created in its directory: {kind}"),
         })?;
         Ok(Self { file, wanted })
     }

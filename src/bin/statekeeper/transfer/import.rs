@@ -100,7 +100,7 @@ pub(crate) async fn import(
     let done = tally.done(replaces);
     let check = ended.map_err(|reason| {
         render::error(&format!(
-            "the import has broken off: {reason}; so far {done}, and some more may have arrived; mend that, and the same command does the rest"
+            "the import was interrupted: {reason}; so far {done}, and some more may have arrived; fix that, and the same command does the rest"
         ))
     })?;
     let mut errors = Vec::from_iter((tally.refused > 0).then(|| tally.not_done()));
@@ -230,7 +230,7 @@ impl Lines {
                 Ok(true)
             }
             Ok(_) => Err(format!(
-                "line {} is longer than any server; remove it",
+                "line {} is longer than any actor; remove it",
                 self.last
             )),
             Err(error) => Err(format!("line {} cannot be read: {error}", self.last)),

@@ -115,7 +115,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
         return Ok(None);
     }
     if text.contains(&0) || str::from_utf8(text).is_err() {
-        return Err("it is no text in UTF-8; unpack the file, or save it as UTF-8".to_owned());
+        return Err("it is not UTF-8 text; unpack the file, or save it as UTF-8".to_owned());
     }
     if !text.starts_with(b"{") {
         return Err(
@@ -163,7 +163,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.weight() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
-        return Err("its name, its state or its timers are longer than any server's".to_owned());
+        return Err("its name, its state or its timers are longer than any actor's".to_owned());
     }
     Ok(Some(Saved {
         server,
@@ -198,7 +198,7 @@ mod tests {
     fn each_recorded_export_is_read_and_written_alike() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/exports");
         let files = fs::read_dir(folder)
-            .expect("a folder")
+            .expect("a directory")
             .map(|file| file.expect("a file").path());
         let texts: Vec<String> = files
             .map(|file| fs::read_to_string(file).expect("a text"))
@@ -209,7 +209,7 @@ mod tests {
             for line in text.lines() {
                 let saved = read(line.as_bytes())
                     .expect("it is read")
-                    .expect("a server");
+                    .expect("an actor");
                 write(saved, Marks::default(), &mut again).expect("it is written");
             }
             assert_eq!(String::from_utf8_lossy(&again), text);
@@ -224,7 +224,7 @@ mod tests {
             key,
             content,
             ..
-        } = line.expect("it is read").expect("a server");
+        } = line.expect("it is read").expect("an actor");
         assert_eq!(
             (&*server, &*key, &*content.state),
             ("player", "ann", &[5][..])

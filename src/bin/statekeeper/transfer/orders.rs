@@ -73,5 +73,5 @@ impl<'a> Orders<'a> {
 
 /// The error text for a reply that does not match its request.
 pub(super) fn unexpected() -> String {
-    "the node has answered something else; run the same release on both sides".to_owned()
+    "the node sent an unexpected reply; run the same release on both sides".to_owned()
 }

@@ -43,7 +43,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
         .and_then(|()| output.finish(missing))
         .map_err(|why| {
             format!(
-                "the export broke off: {why}; no store was changed, so fix that and export again"
+                "the export was interrupted: {why}; no store was changed, so fix that and export again"
             )
         })?;
     report(&format!("exported {}", render::servers(end.count)));

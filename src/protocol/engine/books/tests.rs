@@ -89,5 +89,5 @@ fn a_part_that_turns_requests_away_forgets_them() {
     other.ask(1, request(1));
     let key = other.key.clone();
     other.hear("a@h", Msg::Full { key });
-    other.engine.audit().expect("the books are right");
+    other.engine.audit().expect("the audit passes");
 }

@@ -77,7 +77,7 @@ fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
     assert_eq!(
         runs(&part.hear("c@h", forward(2, true))),
         0,
-        "it is with the server"
+        "the actor has the request"
     );
     part.ran("seven", Some("7"));
     assert_eq!(
@@ -104,7 +104,11 @@ fn two_peers_may_have_the_same_name_for_a_request() {
     assert_eq!(runs(&part.hear("c@h", forward(8))), 1);
     part.ran("seven", Some("7"));
     part.ran("eight", Some("8"));
-    assert_eq!(runs(&part.hear("c@h", forward(8))), 0, "it is in hand");
+    assert_eq!(
+        runs(&part.hear("c@h", forward(8))),
+        0,
+        "the request is pending"
+    );
     let effects = part.acked("b@h", 3);
     for (to, reply) in [("b@h", "seven"), ("c@h", "eight")] {
         let answer = Answer::Reply(data(reply));

@@ -78,7 +78,7 @@ fn a_leaver_that_is_granted_a_key_lets_the_requests_of_peers_wait() {
     part.ran("one", Some("1"));
     part.acked("a@h", 1);
     assert!(part.engine.is_quiet());
-    part.engine.audit().expect("the books are right");
+    part.engine.audit().expect("the audit passes");
 }
 
 #[test]

@@ -93,9 +93,15 @@ impl Engine {
         let others = [
             ("the forwarded requests", self.forwards.is_consistent()),
             ("the parked messages", self.parked.is_consistent()),
-            ("the last of the lineage", self.cx.layout.is_consistent()),
+            (
+                "the last placement of the lineage",
+                self.cx.layout.is_consistent(),
+            ),
             ("the limit of bytes", self.held_bytes() <= bytes_max),
-            ("the limit of inquiries", self.inquiries.is_within_limit()),
+            (
+                "the limit of key recoveries",
+                self.inquiries.is_within_limit(),
+            ),
         ];
         let books = self.books.audit(&all, reply_bytes, questions).into_iter();
         let mut checks = books.chain(self.slots.audit(&self.cx)).chain(others);

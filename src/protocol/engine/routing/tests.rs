@@ -98,7 +98,7 @@ fn what_peers_forwarded_under_the_last_view_is_dropped() {
     let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
     assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
-    part.engine.audit().expect("the books are right");
+    part.engine.audit().expect("the audit passes");
 }
 
 #[test]

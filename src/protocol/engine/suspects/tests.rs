@@ -196,7 +196,7 @@ fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
     assert!(before_last < Some(5), "first, each is alone");
     assert_eq!(counts.next(), Some(numbers.len()));
     (0..3).for_each(|_| drop(part.step(Input::Tick)));
-    assert!(!part.engine.has_suspects(), "it is the next part's turn");
+    assert!(!part.engine.has_suspects(), "it is the next shard's turn");
     // After another death, the requests are again sent one at a time.
     install(&mut part, 3, &["a@h", "d@h", "e@h"]);
     assert_eq!(forwards(&calm(&mut part, &["a@h", "d@h"])).len(), 1);
@@ -283,7 +283,7 @@ fn a_timer_is_no_suspect_after_proper_leaves() {
     // The actor's timer was due at time 5.
     part.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
     let due = part.engine.due_timers(5_000).pop();
-    assert_eq!(due.expect("its time has come").dead, []);
+    assert_eq!(due.expect("the timer is due").dead, []);
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
     assert_eq!(part.engine.due_timers(4), []);
     install(&mut part, 2, &["b@h", "c@h"]);
     let [due] = &part.engine.due_timers(6)[..] else {
-        panic!("its time has come");
+        panic!("the timer is due");
     };
     assert_eq!(due.dead, [NodeName::new("a@h")]);
     let mut effects = Vec::new();
@@ -402,7 +402,7 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
         assert_eq!(part.engine.due_timers(6), [], "b is the home");
         install(&mut part, 3, &names[2..]);
         let due = part.engine.due_timers(5_000).pop();
-        (part, due.expect("its time has come"))
+        (part, due.expect("the timer is due"))
     };
     let (mut part, ring) = due(true);
     assert_eq!(ring.dead, ["a@h", "b@h"].map(NodeName::new));
@@ -415,7 +415,7 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
         Effect::Run { request, .. } => Some(request),
         _ => None,
     });
-    let run = run.expect("it harms nobody");
+    let run = run.expect("a quarantined request runs at once");
     assert!(run.condemned().is_some_and(|(dead, _)| dead == "a@h, b@h"));
     // Before the barrier, no node has retried the call.
     assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);

@@ -27,7 +27,7 @@ fn connects_in_a_circle_make_one_cluster() {
         for (token, from) in order.into_iter().enumerate() {
             net.connect(from, (from + 1) % 3, token as u64);
         }
-        net.until(4_000, "a circle of three", |net| net.serving(&[0, 1, 2]));
+        net.until(4_000, "a cycle of three", |net| net.serving(&[0, 1, 2]));
         assert!((0..3).all(|token| net.answer(token) == Some(Ok(()))));
     }
 }

@@ -10,7 +10,7 @@ fn five_survive_two_losses_at_once_and_then_two_more_one_by_one() {
     net.until(5_000, "three of five", |net| net.serving(&[2, 3, 4]));
     assert!(
         !net.losses.is_empty(),
-        "with one backup two losses at once are said"
+        "with one backup two losses at once are reported"
     );
     net.losses.clear();
     net.kill(2);

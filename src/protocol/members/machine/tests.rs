@@ -64,6 +64,6 @@ fn loss_and_reordering_delay_but_do_not_confuse() {
         net.run(6_000);
         net.cut.clear();
         net.loss_percent = 0;
-        net.until(20_000, "all heal", |net| net.serving(&[0, 1, 2, 3, 4]));
+        net.until(20_000, "all recover", |net| net.serving(&[0, 1, 2, 3, 4]));
     }
 }

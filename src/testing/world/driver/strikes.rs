@@ -26,7 +26,7 @@ impl Driver {
             }
             (Fault::Cut, _) if self.may_lose(&node) => {
                 self.story.mark(format!(
-                    "{} is cut off, with all that has no backup yet",
+                    "{} is partitioned, with all that has no backup yet",
                     node.name
                 ));
                 self.nodes.cut(&node);
@@ -35,7 +35,7 @@ impl Driver {
             (Fault::Rest, Some(gen_)) => {
                 self.rest(place, gen_);
                 if self.servers.generation(place).is_none() {
-                    self.story.mark(format!("{server} goes to rest"));
+                    self.story.mark(format!("{server} is passivated"));
                 }
             }
             // This also replaces a node loss that the cluster could not tolerate now.

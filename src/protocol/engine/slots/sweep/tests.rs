@@ -22,7 +22,7 @@ fn the_barrier_waits_until_all_keys_were_looked_at() {
     while part.engine.is_healing() {
         assert!(!part.engine.done_sent());
         part.step(Input::Heal);
-        part.engine.audit().expect("the books are right");
+        part.engine.audit().expect("the audit passes");
         steps += 1;
     }
     assert!(part.engine.done_sent());
@@ -53,7 +53,7 @@ fn a_key_that_is_touched_is_looked_at_first() {
     );
     let effects = part.step(Input::Heal);
     assert_eq!(part.copies_to("c@h", &effects).len(), 1);
-    part.engine.audit().expect("the books are right");
+    part.engine.audit().expect("the audit passes");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_view_may_come_before_all_keys_were_looked_at_under_the_last() {
     part.claimed("c@h");
     part.engine.sweep_at_once(1_000);
     part.step(Input::Install(view(3, &["b@h", "c@h", "d@h"])));
-    part.engine.audit().expect("the books are right");
+    part.engine.audit().expect("the audit passes");
     assert!(!part.engine.is_healing());
     assert!(!part.engine.done_sent());
 }
@@ -95,7 +95,7 @@ fn no_key_is_taken_for_looked_at_when_the_numbers_come_round() {
     part.engine.sweep_at_once(2);
     part.step(Input::Install(view(3, &["b@h", "c@h", "d@h"])));
     while part.engine.is_healing() {
-        part.engine.audit().expect("the books are right");
+        part.engine.audit().expect("the audit passes");
         part.step(Input::Heal);
     }
     let slots = part.engine.slots().unswept().clone();
@@ -113,7 +113,7 @@ fn who_joins_leaves_most_keys_as_they_are() {
     part.step(Input::Install(view(2, &["a@h", "b@h", "c@h", "d@h"])));
     while part.engine.is_healing() {
         part.step(Input::Heal);
-        part.engine.audit().expect("the books are right");
+        part.engine.audit().expect("the audit passes");
     }
     let (placement, me) = (Placement::of(part.engine.view()), &id("b@h"));
     let slots = part.engine.slots();
@@ -164,7 +164,7 @@ fn slots_that_move_meanwhile_are_looked_at() {
         while part.engine.is_healing() {
             part.step(Input::Heal);
         }
-        part.engine.audit().expect("the books are right");
+        part.engine.audit().expect("the audit passes");
         let record = |key| part.engine.record(key);
         let is_orphan = |key| record(key).is_some_and(|rec| rec.3.is_none());
         assert!(old.iter().all(is_orphan));
