@@ -72,7 +72,7 @@ const LOT: usize = 2_500;
 const LOT_TIME: Duration = Duration::from_millis(500);
 /// How long the allocator gets to release the memory of the actors.
 const SETTLE: Duration = Duration::from_secs(5);
-const PARTS: [&str; 8] = [
+const COMPONENTS: [&str; 8] = [
     "a ractor actor",
     "its channel for messages",
     "its channel for supervision events",
@@ -89,19 +89,19 @@ fn main() -> ExitCode {
 
 async fn play(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
-        ["part", number] => part(number.parse()?).await,
+        ["part", number] => component(number.parse()?).await,
         _ => support::node::play(role).await,
     }
 }
 
 /// For each number on the input, creates that many of one component, and keeps them.
-async fn part(number: usize) -> Res<()> {
+async fn component(number: usize) -> Res<()> {
     println!("up");
     let mut lines = lines();
     let mut kept: Vec<Box<dyn Send>> = Vec::new();
     while let Some(line) = lines.recv().await {
         let count: usize = line.parse()?;
-        kept.push(match PARTS[number] {
+        kept.push(match COMPONENTS[number] {
             "a ractor actor" => {
                 let mut actors = Vec::with_capacity(count);
                 for _ in 0..count {
@@ -153,14 +153,14 @@ fn drive() -> Res<()> {
     );
     rows.extend(at_rest(rest, awake, false)?);
     rows.extend(at_rest(rest, awake, true)?);
-    for (number, part) in PARTS.iter().enumerate() {
-        eprintln!("{part}");
+    for (number, component) in COMPONENTS.iter().enumerate() {
+        eprintln!("{component}");
         let mut process = Process::start(this(&format!("part {number}"))?)?;
         process.order(&FIRST.to_string(), "made")?;
         let before = process.resident()?;
         process.order(&players.to_string(), "made")?;
         let grown = process.resident()? - before;
-        rows.push(((*part).to_owned(), grown as f64 / players as f64));
+        rows.push(((*component).to_owned(), grown as f64 / players as f64));
     }
     for (what, bytes) in &rows {
         if options.has("--json") {

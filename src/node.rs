@@ -34,11 +34,11 @@ use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::intake::Intake;
 use crate::actors::listing::Local;
 use crate::actors::members::MembersActor;
-use crate::actors::messages::{ToMembers, ToPart};
-use crate::actors::part::part_of;
+use crate::actors::messages::{ToMembers, ToShard};
+use crate::actors::part::shard_of;
 use crate::actors::places::Places;
 use crate::actors::pulse;
-use crate::actors::runner::{PartActor, Runner};
+use crate::actors::runner::{Runner, ShardActor};
 use crate::actors::shared::{CONTROL_LANE, Shared};
 use crate::actors::solo::{self, SoloActor};
 use crate::actors::writer::Writer;
@@ -638,7 +638,7 @@ impl Node {
             registry: None,
         };
         let folder = opened.map(|opened| node.start_writer(opened)).transpose()?;
-        node.start_parts(&view, runners).await?;
+        node.start_shards(&view, runners).await?;
         let shared = Arc::clone(&node.shared);
         let Some(folder) = folder else {
             // There is no membership, so close its inbox: no caller must wait for an answer from
@@ -660,11 +660,11 @@ impl Node {
     /// Starts the disk writer thread, before the shards. Returns the store's description.
     fn start_writer(&self, (store, folder): (Store, Folder)) -> Result<Folder, StartError> {
         let shared = &self.shared;
-        let (parts, members) = (shared.parts.clone(), Arc::clone(&shared.members));
+        let (shards, members) = (shared.shards.clone(), Arc::clone(&shared.members));
         let writer = Writer::start(
             shared.name.clone(),
             (store, folder.note().clone()),
-            parts,
+            shards,
             members,
         );
         let no_thread = |error| StartError::Other(format!("no thread for the disk: {error}"));
@@ -673,14 +673,14 @@ impl Node {
     }
 
     /// Starts the ractor actors of the shards, and the ticker.
-    async fn start_parts(&self, view: &View, runners: Vec<Arc<Runner>>) -> Result<(), StartError> {
+    async fn start_shards(&self, view: &View, runners: Vec<Arc<Runner>>) -> Result<(), StartError> {
         for runner in &runners {
-            let part = Arc::clone(runner.part());
+            let shard = Arc::clone(runner.shard());
             let shared = Arc::clone(&self.shared);
             let runner = Arc::clone(runner);
-            let actor = PartActor { runner, shared };
+            let actor = ShardActor { runner, shared };
             let actor = Actor::spawn_linked(None, actor, view.clone(), self.life.root.clone());
-            part.inbox.bind(actor.await.map_err(failed)?.0);
+            shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
         tokio::spawn(pulse::run(Arc::clone(&self.shared), runners));
         Ok(())
@@ -705,7 +705,7 @@ impl Node {
             }
         }
         machine.plant(shared.planted);
-        self.start_parts(machine.view(), runners).await?;
+        self.start_shards(machine.view(), runners).await?;
         #[cfg(feature = "ractor_cluster")]
         if let Some(net) = shared.net() {
             net.watch(self.life.root.clone());
@@ -841,7 +841,11 @@ impl Node {
 
     /// How many bytes of requests, replies and messages wait on this node; see [`Config::waiting_bytes_max`].
     pub fn waiting_bytes(&self) -> usize {
-        self.shared.parts.iter().map(|part| part.load.bytes()).sum()
+        self.shared
+            .shards
+            .iter()
+            .map(|shard| shard.load.bytes())
+            .sum()
     }
 
     /// The former name of [`server_count`](Self::server_count).
@@ -903,9 +907,9 @@ impl Node {
     /// Copies all local actors of that type. The caller must hold the `listing` lock meanwhile.
     async fn list(&self, kind: Kind) -> Result<Vec<Local>, CallError> {
         let mut local = Vec::new();
-        for part in &self.shared.parts {
+        for shard in &self.shared.shards {
             let (port, answer) = oneshot::channel();
-            part.inbox.push(ToPart::LocalServers { kind, port });
+            shard.inbox.push(ToShard::LocalServers { kind, port });
             local.extend(answer.await.map_err(|_| CallError::Leaving)?);
         }
         Ok(local)
@@ -966,8 +970,8 @@ impl Node {
         let key = key_of::<G>(key)?;
         let (port, answer) = oneshot::channel();
         let key = key.to_key();
-        let part = &self.shared.parts[part_of(key.borrowed())];
-        part.inbox.push(ToPart::Kill { key, port });
+        let shard = &self.shared.shards[shard_of(key.borrowed())];
+        shard.inbox.push(ToShard::Kill { key, port });
         answer.await.map_err(|_| CallError::Leaving)
     }
 
@@ -1189,8 +1193,8 @@ fn inside(
         Shared::new(calls, id, cluster, config, types, planted)
     });
     platform.equip(&shared);
-    let parts = shared.parts.iter().map(Arc::clone);
-    let runners = parts.map(|part| Arc::new(Runner::new(part))).collect();
+    let shards = shared.shards.iter().map(Arc::clone);
+    let runners = shards.map(|shard| Arc::new(Runner::new(shard))).collect();
     (shared, runners)
 }
 

@@ -79,7 +79,7 @@ pub enum Reply {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cursor {
     pub(crate) cluster: u64,
-    pub(crate) part: u32,
+    pub(crate) shard: u32,
     /// The lowest hash of the next range.
     pub(crate) from: u64,
 }

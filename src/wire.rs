@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::WAITING_BYTES_MIN;
 use crate::encoding::VALUE_BYTES_MAX;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::blob::Raw;
 use crate::protocol::engine::{Copied, Msg};
 use crate::protocol::growing::{self, NotKnown};
@@ -62,7 +62,7 @@ const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
 // One shard has room for a call and a reply of the largest size, in addition to the share of parked
 // messages.
-const _: () = assert!(WAITING_BYTES_MIN >= PARTS * 4 * VALUE_BYTES_MAX);
+const _: () = assert!(WAITING_BYTES_MIN >= SHARDS * 4 * VALUE_BYTES_MAX);
 
 /// Why bytes cannot be decoded. Only the messages before the error were used.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -91,7 +91,7 @@ fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
 }
 
 #[test]
-fn no_message_of_a_peer_ends_a_part_or_makes_it_hold_more_than_its_limit() {
+fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
     let (refused, seeds) = (Cell::new(0), Cell::new(0));
     for_seeds("no_message_of_a_peer", |seed| {
         let mut world = parts::World::new(seed);
@@ -116,7 +116,7 @@ fn no_message_of_a_peer_ends_a_part_or_makes_it_hold_more_than_its_limit() {
 }
 
 #[test]
-fn what_was_kept_of_attacks_on_parts_does_no_harm() {
+fn what_was_kept_of_attacks_on_shards_does_no_harm() {
     for attacks in kept::<parts::Attack>("parts") {
         let mut world = parts::World::new(1);
         for attack in attacks {

@@ -50,7 +50,7 @@ fn read(batch: &Batch<u8>, read: &mut Vec<u8>) {
 
 /// No lost wakeup: a thread that puts an item either reads it, or finds another reader that will.
 #[test]
-fn no_item_is_left_in_the_inbox_of_a_part_that_sleeps() {
+fn no_item_is_left_in_the_inbox_of_a_shard_that_sleeps() {
     explore(|| {
         let batch = Arc::new(Batch::new());
         let send = |items: [u8; 2]| {

@@ -58,8 +58,8 @@ impl Options {
         let Some(text) = self.0.get(name) else {
             return Ok(default.to_vec());
         };
-        let parse = |part: &str| {
-            part.parse()
+        let parse = |item: &str| {
+            item.parse()
                 .map_err(|e: T::Err| failed(name, text, e.into()))
         };
         text.split(',').map(parse).collect()

@@ -231,8 +231,8 @@ mod tests {
     fn who_has_waited_too_long_is_given_up_with_its_call() {
         let mut ports = Ports::default();
         let key = Key::new(Kind(1), "a");
-        let (port_of_part, mut late) = port();
-        let token = ports.add(Some(key.clone()), port_of_part);
+        let (reply_tx_of_shard, mut late) = port();
+        let token = ports.add(Some(key.clone()), reply_tx_of_shard);
         let (port_of_handled, mut late_too) = port();
         ports.add(None, port_of_handled);
         let (port, mut patient) = oneshot::channel();

@@ -16,7 +16,7 @@ use crate::protocol::view::View;
 use crate::sync::lock;
 
 use super::memory::Counts;
-use super::messages::ToPart;
+use super::messages::ToShard;
 use super::rebalancer::Progress;
 use super::shared::Shared;
 use super::sure;
@@ -32,11 +32,11 @@ impl Capacity {
         let mut counts = Counts::default();
         let mut busy = BTreeMap::<Kind, u64>::new();
         let (mut moves, mut scans) = (0, (u64::MAX, 0));
-        for part in &shared.parts {
-            let (holdings, actors) = (*lock(&part.holdings), lock(&part.actors));
-            counts.stored += part.stored_bytes.load(Relaxed) as u64;
-            counts.active += part.active_bytes.load(Relaxed) as u64;
-            counts.waiting += part.load.bytes() as u64;
+        for shard in &shared.shards {
+            let (holdings, actors) = (*lock(&shard.holdings), lock(&shard.actors));
+            counts.stored += shard.stored_bytes.load(Relaxed) as u64;
+            counts.active += shard.active_bytes.load(Relaxed) as u64;
+            counts.waiting += shard.load.bytes() as u64;
             counts.records += holdings.total() as u64;
             let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
             counts.largest_state = largest.fold(counts.largest_state, u64::max);
@@ -98,5 +98,5 @@ async fn drop_surplus(shared: Arc<Shared>) {
             return;
         }
     }
-    shared.ask_all_parts(ToPart::DropSurplus).await;
+    shared.ask_all_shards(ToShard::DropSurplus).await;
 }

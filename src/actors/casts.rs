@@ -9,29 +9,29 @@ use crate::protocol::engine::REQUEST_BYTES;
 use crate::protocol::part::Cast;
 use crate::protocol::types::Key;
 
-use super::part::PartHandle;
+use super::part::ShardHandle;
 
 /// Sends casts from a separate task. A handler may run in the task that calls it, and no handler
 /// may run in the driver.
-pub(super) fn spawn(part: Arc<PartHandle>, casts: Vec<Cast>) {
+pub(super) fn spawn(shard: Arc<ShardHandle>, casts: Vec<Cast>) {
     // A leaving node waits until the casts have been handled.
-    let queued = part.load.queue(REQUEST_BYTES);
+    let queued = shard.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
         send(
-            &*part.this_node.calls,
-            &part.this_node.throttles.casts,
+            &*shard.this_node.calls,
+            &shard.this_node.throttles.casts,
             casts,
         )
         .await;
         drop(queued);
-        part.inbox.wake();
+        shard.inbox.wake();
     });
 }
 
 /// Logs that a shard dropped an actor's casts for lack of room. Rate-limited to once a second.
-pub(super) fn report_dropped(part: &PartHandle, key: &Key) {
-    if let Some(suppressed) = part.this_node.throttles.casts.pass() {
-        let (node, key) = (&part.this_node.name, one_line(key.name()));
+pub(super) fn report_dropped(shard: &ShardHandle, key: &Key) {
+    if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
+        let (node, key) = (&shard.this_node.name, one_line(key.name()));
         warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for keepers that do not acknowledge");
     }
 }

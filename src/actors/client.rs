@@ -23,8 +23,8 @@ use super::calls::{Client, Refused, Reply, Wait};
 use super::changes::{ASKED_AGAIN, Followed};
 use super::circles;
 use super::condemned;
-use super::messages::ToPart;
-use super::part::{PartHandle, part_of};
+use super::messages::ToShard;
+use super::part::{ShardHandle, shard_of};
 use super::shared::Shared;
 use super::sure;
 
@@ -39,20 +39,20 @@ impl Shared {
     }
 
     /// The shard with that index, if this node is serving.
-    fn part_that_serves(&self, part: usize) -> Result<&PartHandle, CallError> {
+    fn shard_that_serves(&self, shard: usize) -> Result<&ShardHandle, CallError> {
         if self.leaving.load(Ordering::Acquire) {
             return Err(CallError::Leaving);
         }
         if self.refuses.load(Ordering::Acquire) {
             return Err(self.not_serving());
         }
-        Ok(&self.parts[part])
+        Ok(&self.shards[shard])
     }
 
     /// Locates an actor. Returns None if the actor does not exist.
     pub(crate) async fn locate(&self, key: KeyRef<'_>) -> Result<Option<Located>, CallError> {
-        let part = self.part_that_serves(part_of(key))?;
-        self.found(part, part.locate(key)).await
+        let shard = self.shard_that_serves(shard_of(key))?;
+        self.found(shard, shard.locate(key)).await
     }
 
     /// The outcome of a probe whose home had no room to create the actor. That refusal does not
@@ -65,8 +65,8 @@ impl Shared {
         time_left: Duration,
     ) -> Result<Blob, CallError> {
         // The probe was already admitted, so it continues while this node is leaving.
-        let part = &self.parts[part_of(key)];
-        match timeout(time_left, self.found(part, part.locate(key))).await {
+        let shard = &self.shards[shard_of(key)];
+        match timeout(time_left, self.found(shard, shard.locate(key))).await {
             Ok(Ok(None)) => probe.outcome_if_absent(),
             // The actor was created meanwhile, or its home did not answer. The probe has had no
             // effect.
@@ -77,27 +77,27 @@ impl Shared {
     /// One page of the selected keys of an actor type in one shard, starting at the hash `from`.
     pub(crate) async fn keys(
         &self,
-        part: usize,
+        shard: usize,
         kind: Kind,
         from: u64,
         selection: Selection,
     ) -> Result<Page, CallError> {
         let turn = timeout(self.config.call_timeout, self.censuses.acquire()).await;
         let _turn = turn.map_err(|_| CallError::Overloaded)?;
-        let part = self.part_that_serves(part)?;
-        self.found(part, part.keys(kind, from, Box::new(selection)))
+        let shard = self.shard_that_serves(shard)?;
+        self.found(shard, shard.keys(kind, from, Box::new(selection)))
             .await
     }
 
     /// Waits for the result of a locate or list request.
     async fn found<T>(
         &self,
-        part: &PartHandle,
+        shard: &ShardHandle,
         asked: Result<Wait<Result<T, Answer>>, Refused>,
     ) -> Result<T, CallError> {
         match asked.map_err(refused)?.answer().await {
             Some(found) => found.map_err(|answer| self.refusal(&answer)),
-            None => Err(unanswered(part, self.config.call_timeout)),
+            None => Err(unanswered(shard, self.config.call_timeout)),
         }
     }
 
@@ -105,7 +105,7 @@ impl Shared {
         match answer {
             Answer::Overloaded => CallError::Overloaded,
             Answer::Full => {
-                self.parts[0].this_node.report_refusal();
+                self.shards[0].this_node.report_refusal();
                 CallError::Full
             }
             Answer::Unavailable => self.unavailable(),
@@ -175,7 +175,7 @@ impl Calls for NodeCalls {
 
     fn begin_sure(&self) -> Result<Epoch, CallError> {
         if !self.is_inside {
-            self.shared.part_that_serves(0)?;
+            self.shared.shard_that_serves(0)?;
         }
         sure::begin(&self.shared)
     }
@@ -197,7 +197,7 @@ impl Calls for NodeCalls {
         let begin = |followed| {
             let task = follow(Arc::downgrade(&self.shared), key.clone(), followed);
             // Spawn on the node's runtime, because the client's runtime may shut down sooner.
-            drop(self.shared.parts[0].runtime.spawn(task));
+            drop(self.shared.shards[0].runtime.spawn(task));
         };
         Ok(self.shared.changes.follow(&key, begin))
     }
@@ -208,13 +208,13 @@ impl Calls for NodeCalls {
         version: Version,
         patience: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
-        let part = &self.shared.parts[part_of(key)];
+        let shard = &self.shared.shards[shard_of(key)];
         let (port, backed_up) = oneshot::channel();
-        let server = part.residents.get(key);
+        let server = shard.residents.get(key);
         let server = server.map(|server| Arc::clone(server.instance()));
         if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
             let ver = version.number;
-            part.inbox.push(ToPart::AwaitBackup { server, ver, port });
+            shard.inbox.push(ToShard::AwaitBackup { server, ver, port });
         }
         let patience = patience.unwrap_or(self.shared.config.call_timeout);
         Box::pin(async move {
@@ -233,21 +233,21 @@ impl Calls for NodeCalls {
     ) -> Result<Asked, CallError> {
         let shared = &self.shared;
         let is_inside = self.is_inside;
-        let part = match is_inside && shared.leaving.load(Ordering::Acquire) {
-            true => &shared.parts[part_of(key)],
-            false => shared.part_that_serves(part_of(key))?,
+        let shard = match is_inside && shared.leaving.load(Ordering::Acquire) {
+            true => &shared.shards[shard_of(key)],
+            false => shared.shard_that_serves(shard_of(key))?,
         };
         let call_timeout = patience.unwrap_or(shared.config.call_timeout);
         let client = Client::new(call_timeout, is_inside);
         let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
-        let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&part.this_node)));
-        let (wait, is_limited) = match part.call(key, request, client).map_err(refused)? {
+        let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));
+        let (wait, is_limited) = match shard.call(key, request, client).map_err(refused)? {
             Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
             Reply::Now(other) => return Err(shared.refusal(&other)),
             Reply::Later(wait) => (wait, true),
             Reply::FromHandler(wait) => (wait, false),
         };
-        let (part, shared) = (part_of(key), Arc::clone(shared));
+        let (shard, shared) = (shard_of(key), Arc::clone(shared));
         let outcome = async move {
             let answer = match is_limited {
                 true => wait.answer().await,
@@ -258,7 +258,7 @@ impl Calls for NodeCalls {
                 // This does not count as a refused write.
                 Some(Answer::Full) if probe.is_some() => Err(CallError::Full),
                 Some(other) => Err(shared.refusal(&other)),
-                None => Err(unanswered(&shared.parts[part], call_timeout)),
+                None => Err(unanswered(&shared.shards[shard], call_timeout)),
             }
         };
         let outcome: BoxFuture<'static, _> = match of_handler {
@@ -387,8 +387,8 @@ async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
 }
 
 /// The error for a client that got no answer: the shard has shut down, or the call timed out.
-fn unanswered(part: &PartHandle, patience: Duration) -> CallError {
-    if part.inbox.is_closed() {
+fn unanswered(shard: &ShardHandle, patience: Duration) -> CallError {
+    if shard.inbox.is_closed() {
         return CallError::Lost;
     }
     waited(patience)

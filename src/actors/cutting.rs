@@ -7,13 +7,13 @@ use std::sync::mpsc::Sender;
 use crate::disk::Batch;
 use crate::protocol::disks::Cut;
 use crate::protocol::engine::{CutEnd, Records, Walk};
-use crate::protocol::part::Part;
+use crate::protocol::part::Shard;
 
 /// A batch that goes back and forth between a shard and the writer thread, until the shard has
 /// finished the checkpoint.
 pub(crate) struct Job {
     /// The index of the shard.
-    pub(super) part: usize,
+    pub(super) shard: usize,
     pub(super) batch: Batch,
     pub(super) outcome: Outcome,
     cut: Arc<Cut>,
@@ -33,14 +33,14 @@ pub(super) enum Outcome {
 
 impl Job {
     pub(super) fn new(
-        part: usize,
+        shard: usize,
         cut: Arc<Cut>,
         walk: Option<Walk>,
         batch: Batch,
         back: Sender<Box<Self>>,
     ) -> Self {
         Self {
-            part,
+            shard,
             batch,
             outcome: Outcome::Unfinished,
             cut,
@@ -52,13 +52,13 @@ impl Job {
 
     /// Copies the next records. Returns None once the job is back at the writer thread, because its
     /// batch is full or the checkpoint has ended.
-    pub(super) fn go_on(mut self: Box<Self>, part: &mut Part) -> Option<Box<Self>> {
+    pub(super) fn go_on(mut self: Box<Self>, shard: &mut Shard) -> Option<Box<Self>> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            part.begin_cut(&self.cut, self.walk);
+            shard.begin_cut(&self.cut, self.walk);
         }
-        if !part.engine().is_cutting(self.cut.number) {
+        if !shard.engine().is_cutting(self.cut.number) {
             self.outcome = Outcome::Void;
-        } else if let Some(end) = part.copy_next(&mut self.batch) {
+        } else if let Some(end) = shard.copy_next(&mut self.batch) {
             self.outcome = Outcome::Ended(end);
         } else if !self.batch.is_full() {
             return Some(self);

@@ -9,14 +9,14 @@ use tokio::sync::oneshot;
 
 use crate::clock::Utc;
 use crate::log::{info, one_line, unlinked, warn};
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::disks::{Effect, Input, Standing};
 use crate::protocol::engine::Stock;
 use crate::protocol::types::{Epoch, Kind, NodeId};
 use crate::protocol::view::{Restored, View};
 
 use super::journal::TARGET;
-use super::messages::{Loaded, ToDisks, ToMembers, ToPart};
+use super::messages::{Loaded, ToDisks, ToMembers, ToShard};
 use super::shared::Shared;
 use super::writer::{Order, Writer};
 
@@ -94,7 +94,7 @@ impl Desk {
                 off_disk,
             } => {
                 let mut loaded = self.loaded.take();
-                let empty = || vec![Stock::default(); PARTS];
+                let empty = || vec![Stock::default(); SHARDS];
                 let previous = loaded.as_mut().filter(|_| has_previous);
                 let previous = previous.map_or_else(empty, |it| take(&mut it.previous));
                 let loaded = loaded.filter(|_| has_disk);
@@ -103,17 +103,17 @@ impl Desk {
                 }
                 loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
                 let stocks = loaded.map_or_else(empty, |it| it.stocks);
-                for ((part, stock), previous) in shared.parts.iter().zip(stocks).zip(previous) {
+                for ((shard, stock), previous) in shared.shards.iter().zip(stocks).zip(previous) {
                     // Merge last. Removing an off-disk key after the merge would write its name to
                     // the disk.
-                    let mut stock = Box::new(stock.for_part(&off_disk, has_memory));
-                    stock.merge(previous.for_part(&off_disk, has_memory));
-                    part.inbox.push(ToPart::Restore(stock));
+                    let mut stock = Box::new(stock.for_shard(&off_disk, has_memory));
+                    stock.merge(previous.for_shard(&off_disk, has_memory));
+                    shard.inbox.push(ToShard::Restore(stock));
                 }
                 return;
             }
             Effect::Stalled => return shared.writer().into_iter().for_each(Writer::mark_stalled),
-            Effect::Purged(epoch) => return shared.for_all_parts(|| ToPart::Purged(epoch)),
+            Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
             Effect::Sure(is_on_disk) => {
                 for port in self.asked.take().into_iter().flatten() {
                     // The client may have given up.
@@ -122,7 +122,7 @@ impl Desk {
                 return;
             }
             Effect::AwaitQuiet => {
-                let quiet = shared.ask_all_parts(ToPart::Mute);
+                let quiet = shared.ask_all_shards(ToShard::Mute);
                 let members = Arc::clone(&shared.members);
                 tokio::spawn(async move {
                     quiet.await;

@@ -1,4 +1,4 @@
-//! The event loop of one [`Part`] in a running node: turns inbox items into inputs, and executes
+//! The event loop of one [`Shard`] in a running node: turns inbox items into inputs, and executes
 //! the effects. All protocol rules are in the shard. The driver adds the reply channels of clients,
 //! the running actors, the links and the clocks.
 //!
@@ -21,10 +21,10 @@ use tokio::sync::oneshot;
 
 use crate::clock;
 use crate::log::{debug, error, info};
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::{Answer, PREFETCHED, Progress, Ran, Request};
 use crate::protocol::part::{
-    Arrived, Cast, Deadline, Effect, Input, Leased, Part, Settings, TICK_MS,
+    Arrived, Cast, Deadline, Effect, Input, Leased, Settings, Shard, TICK_MS,
 };
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
@@ -40,9 +40,9 @@ use super::instance::Instance;
 use super::links;
 use super::listing::Listing;
 use super::load::Queued;
-use super::messages::{ToMembers, ToPart};
+use super::messages::{ToMembers, ToShard};
 use super::mover::Mover;
-use super::part::{ActorCounts, PartHandle};
+use super::part::{ActorCounts, ShardHandle};
 use super::residents::Resident;
 use super::servers::Servers;
 use super::shared::Shared;
@@ -54,8 +54,8 @@ const ROUNDS_MAX: usize = 4;
 /// Drives one shard. Only one thread at a time uses it: see [`Runner`](super::runner::Runner).
 pub(super) struct Driver {
     shared: Arc<Shared>,
-    handle: Arc<PartHandle>,
-    part: Part,
+    handle: Arc<ShardHandle>,
+    shard: Shard,
     /// The lease, as of the beginning of the round.
     lease: Leased,
     servers: Servers,
@@ -79,7 +79,7 @@ pub(super) struct Driver {
 /// The buffers of one round of the event loop. The next round reuses their memory.
 #[derive(Default)]
 struct Round {
-    items: Vec<ToPart>,
+    items: Vec<ToShard>,
     /// The calls passed to the shard. They count as queued until the end of the round, when the
     /// shard's own count includes them.
     seen: Vec<Queued>,
@@ -95,12 +95,12 @@ impl Driver {
     /// actor.
     pub(super) fn new(
         shared: Arc<Shared>,
-        handle: Arc<PartHandle>,
+        handle: Arc<ShardHandle>,
         view: View,
         supervisor: ActorCell,
     ) -> Self {
         Self {
-            part: Part::new(shared.me(), view, settings(&shared, &handle)),
+            shard: Shard::new(shared.me(), view, settings(&shared, &handle)),
             lease: Leased::NO,
             servers: Servers::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
             ports: Ports::default(),
@@ -119,22 +119,22 @@ impl Driver {
 
     /// Whether the shard has work to do even if its inbox is empty.
     pub(super) fn has_background_work(&self) -> bool {
-        self.part.next_deadline() == Deadline::Now
+        self.shard.next_deadline() == Deadline::Now
             || self.listing.is_some()
             || self.cutting.is_some()
     }
 
     /// Does a small step of each background job: repair, listing and checkpoint.
     pub(super) fn work_in_background(&mut self) {
-        if self.part.next_deadline() == Deadline::Now {
+        if self.shard.next_deadline() == Deadline::Now {
             self.step(Input::Heal);
             self.flush();
         }
         if let Some(listing) = self.listing.take() {
-            self.listing = listing.go_on(self.part.engine());
+            self.listing = listing.go_on(self.shard.engine());
         }
         if let Some(job) = self.cutting.take() {
-            self.cutting = job.go_on(&mut self.part);
+            self.cutting = job.go_on(&mut self.shard);
         }
     }
 
@@ -162,15 +162,15 @@ impl Driver {
         let any = self.handle.inbox.take(&mut items);
         // One lease check per round is enough. Every client that the round answers is already
         // waiting, so an answer that is correct now is linearizable for that client.
-        self.lease = self.lease_in(self.part.engine().view());
+        self.lease = self.lease_in(self.shard.engine().view());
         let mut ticked = false;
         let mut rest = items.drain(..);
         while !rest.as_slice().is_empty() {
             let near = rest.as_slice().iter().take(PREFETCHED);
-            self.part.engine().prefetch(near.filter_map(key_of));
+            self.shard.engine().prefetch(near.filter_map(key_of));
             for item in rest.by_ref().take(PREFETCHED) {
                 // After a stall, several ticks may be queued. The round coalesces them into one.
-                if matches!(item, ToPart::Tick) && std::mem::replace(&mut ticked, true) {
+                if matches!(item, ToShard::Tick) && std::mem::replace(&mut ticked, true) {
                     continue;
                 }
                 self.item(item);
@@ -194,12 +194,12 @@ impl Driver {
 
     /// Whether the shard has drained: no actor has a call, and no client is waiting.
     fn is_quiet(&self) -> bool {
-        !self.handle.load.has_queued_calls() && self.round.casts.is_empty() && self.part.is_quiet()
+        !self.handle.load.has_queued_calls() && self.round.casts.is_empty() && self.shard.is_quiet()
     }
 
-    fn item(&mut self, item: ToPart) {
+    fn item(&mut self, item: ToShard) {
         match item {
-            ToPart::Call {
+            ToShard::Call {
                 port,
                 key,
                 request,
@@ -208,12 +208,12 @@ impl Driver {
                 self.round.seen.push(queued);
                 self.call(port, key, request);
             }
-            ToPart::Locate { port, key, queued } => {
+            ToShard::Locate { port, key, queued } => {
                 self.round.seen.push(queued);
                 let token = self.ports.add(Some(key.clone()), port);
                 self.step(Input::Locate { token, key });
             }
-            ToPart::List {
+            ToShard::List {
                 port,
                 kind,
                 from,
@@ -227,8 +227,8 @@ impl Driver {
                     selection,
                 });
             }
-            ToPart::Ran { server, ran } => self.ran(&server, ran, None),
-            ToPart::Served {
+            ToShard::Ran { server, ran } => self.ran(&server, ran, None),
+            ToShard::Served {
                 server,
                 port,
                 request,
@@ -239,11 +239,11 @@ impl Driver {
                 server.note_seen();
                 self.ran(&server, ran, Some((port, request)));
             }
-            ToPart::AnsweredEarly { server, .. }
-            | ToPart::Casts { server, .. }
-            | ToPart::AwaitBackup { server, .. }
+            ToShard::AnsweredEarly { server, .. }
+            | ToShard::Casts { server, .. }
+            | ToShard::AwaitBackup { server, .. }
                 if server.has_ended() => {}
-            ToPart::AnsweredEarly {
+            ToShard::AnsweredEarly {
                 server,
                 request,
                 reply,
@@ -256,7 +256,7 @@ impl Driver {
                     reply,
                 });
             }
-            ToPart::Casts {
+            ToShard::Casts {
                 server,
                 ver,
                 casts,
@@ -272,7 +272,7 @@ impl Driver {
                     casts,
                 });
             }
-            ToPart::AwaitBackup { server, ver, port } => {
+            ToShard::AwaitBackup { server, ver, port } => {
                 let (key, gen_) = server.name();
                 let token = self.handlers.insert(port) as u64;
                 self.step(Input::AwaitBackup {
@@ -282,44 +282,44 @@ impl Driver {
                     ver,
                 });
             }
-            ToPart::Rest(key) => {
-                if let Some(gen_) = self.part.engine().owns(&key) {
+            ToShard::Rest(key) => {
+                if let Some(gen_) = self.shard.engine().owns(&key) {
                     self.rest(&key, gen_);
                 }
             }
-            ToPart::DropSurplus(port) => {
+            ToShard::DropSurplus(port) => {
                 self.step(Input::DropSurplus);
                 let _ = port.send(());
             }
-            ToPart::Ended(server) => self.ended(&server, true),
-            ToPart::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
-            ToPart::Frame { from, bytes } => self.frame(&from, &bytes),
+            ToShard::Ended(server) => self.ended(&server, true),
+            ToShard::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
+            ToShard::Frame { from, bytes } => self.frame(&from, &bytes),
             // Nothing to do here: the end of the round sends the frames.
-            ToPart::MayAsk => {}
-            ToPart::LinkDown { peer } => self.step(Input::LinkDown(peer)),
-            ToPart::LinkUp => self.step(Input::LinkUp),
-            ToPart::Leased => self.step(Input::Leased),
-            ToPart::Install { view, left } => self.install(view, left),
-            ToPart::Calm(epoch) => self.step(Input::Calm(epoch)),
-            ToPart::Cut(job) => self.cutting = job.go_on(&mut self.part),
-            ToPart::Restore(stock) => self.step(Input::Restore(stock)),
-            ToPart::Purged(epoch) => self.step(Input::Purged(epoch)),
-            ToPart::Tick => self.tick(),
-            ToPart::Quiesce(port) => {
+            ToShard::MayAsk => {}
+            ToShard::LinkDown { peer } => self.step(Input::LinkDown(peer)),
+            ToShard::LinkUp => self.step(Input::LinkUp),
+            ToShard::Leased => self.step(Input::Leased),
+            ToShard::Install { view, left } => self.install(view, left),
+            ToShard::Calm(epoch) => self.step(Input::Calm(epoch)),
+            ToShard::Cut(job) => self.cutting = job.go_on(&mut self.shard),
+            ToShard::Restore(stock) => self.step(Input::Restore(stock)),
+            ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
+            ToShard::Tick => self.tick(),
+            ToShard::Quiesce(port) => {
                 self.quiet.push(port);
                 self.handle.residents.set_open(false);
                 self.step(Input::Quiesce);
             }
-            ToPart::Mute(port) => {
+            ToShard::Mute(port) => {
                 self.quiet.push(port);
                 self.step(Input::Mute);
             }
-            ToPart::Refuse => self.step(Input::Refuse),
-            ToPart::LocalServers { kind, port } => {
-                self.listing = Some(Listing::begin(self.part.engine(), kind, port))
+            ToShard::Refuse => self.step(Input::Refuse),
+            ToShard::LocalServers { kind, port } => {
+                self.listing = Some(Listing::begin(self.shard.engine(), kind, port))
             }
-            ToPart::Kill { key, port } => self.kill(&key, port),
-            ToPart::Dissolve { me, view } => {
+            ToShard::Kill { key, port } => self.kill(&key, port),
+            ToShard::Dissolve { me, view } => {
                 self.servers.clear();
                 self.handle.residents.set_open(true);
                 self.step(Input::Dissolve { me, view });
@@ -369,7 +369,7 @@ impl Driver {
                 head,
                 messages,
             };
-            self.part.take_in(self.lease, frame)
+            self.shard.take_in(self.lease, frame)
         });
         if let Err(error) = read {
             self.shared.malformed(from, &error);
@@ -399,8 +399,8 @@ impl Driver {
         self.tick_actors();
         let types = &self.shared.types;
         self.sizes
-            .tick(self.part.engine(), |kind| types.contains_key(&kind));
-        *lock(&self.handle.holdings) = self.part.engine().holdings();
+            .tick(self.shard.engine(), |kind| types.contains_key(&kind));
+        *lock(&self.handle.holdings) = self.shard.engine().holdings();
         *lock(&self.handle.actors) = ActorCounts {
             busy: self.servers.busy().collect(),
             largest: self.sizes.largest().collect(),
@@ -447,7 +447,7 @@ impl Driver {
                 let handle = Arc::clone(&self.handle);
                 tokio::spawn(async move {
                     tokio::time::sleep(wait).await;
-                    handle.inbox.push(ToPart::Restart { key, gen_ });
+                    handle.inbox.push(ToShard::Restart { key, gen_ });
                 });
             }
         }
@@ -456,19 +456,19 @@ impl Driver {
     /// Gives the shard one input, and executes the effects.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn step(&mut self, input: Input) {
-        self.part.handle(self.lease, input);
+        self.shard.handle(self.lease, input);
         self.carry_out();
     }
 
     fn carry_out(&mut self) {
-        while let Some(effect) = self.part.next_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             self.effect(effect);
         }
     }
 
     /// Executes one effect. A client may have given up, so sending an answer may fail.
     fn effect(&mut self, effect: Effect) {
-        let (shared, part) = (&self.shared, self.handle.index);
+        let (shared, shard) = (&self.shared, self.handle.index);
         match effect {
             Effect::Answer { token, answer } => self.round.answers.push((token, answer)),
             Effect::Found { token, found } => {
@@ -490,7 +490,7 @@ impl Driver {
                 data,
             } => self.servers.start(key, gen_, data, ver),
             Effect::Run { key, gen_, request } => {
-                let engine = self.part.engine();
+                let engine = self.shard.engine();
                 let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);
                 self.servers.queue(&key, gen_, request, lacks_copy);
             }
@@ -499,7 +499,7 @@ impl Driver {
                 if let Some(server) = self.servers.get(&key, gen_) {
                     server
                         .instance()
-                        .set_backed_up(self.part.engine().view(), ver);
+                        .set_backed_up(self.shard.engine().view(), ver);
                 }
             }
             Effect::Stateless { key, gen_ } => self.stateless.push((key, gen_)),
@@ -511,21 +511,21 @@ impl Driver {
             }
             Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
 
-            Effect::GaveUp(peer) => shared.give_up(&peer, part),
-            Effect::ShowView(peer) => shared.show_view(&peer, self.part.engine().view()),
+            Effect::GaveUp(peer) => shared.give_up(&peer, shard),
+            Effect::ShowView(peer) => shared.show_view(&peer, self.shard.engine().view()),
             Effect::WantView(peer) => shared.want_view(&peer),
             Effect::Progress(epoch, progress) => {
-                debug!(node = %shared.name, epoch = epoch.0, part, "barrier {progress:?}");
-                shared.progress(part, epoch, progress == Progress::Complete);
+                debug!(node = %shared.name, epoch = epoch.0, shard, "barrier {progress:?}");
+                shared.progress(shard, epoch, progress == Progress::Complete);
             }
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
             Effect::TurnOver(epoch) => {
-                if let Some(next) = shared.parts.get(part + 1) {
-                    next.inbox.push(ToPart::Calm(epoch));
+                if let Some(next) = shared.shards.get(shard + 1) {
+                    next.inbox.push(ToShard::Calm(epoch));
                 }
             }
 
-            Effect::Broken(what) => error!(node = %shared.name, part, "broken invariant: {what}"),
+            Effect::Broken(what) => error!(node = %shared.name, shard, "broken invariant: {what}"),
             Effect::Refused { from, reason } => shared.refused(&from, &reason),
         }
     }
@@ -533,10 +533,10 @@ impl Driver {
     /// Ends a round: answers clients, and sends casts and frames.
     fn flush(&mut self) {
         let (handle, round) = (&self.handle, &mut self.round);
-        handle.load.set_held(self.part.engine().held_bytes());
+        handle.load.set_held(self.shard.engine().held_bytes());
         handle
             .stored_bytes
-            .store(self.part.engine().stored_bytes(), Relaxed);
+            .store(self.shard.engine().stored_bytes(), Relaxed);
         handle.active_bytes.store(self.servers.bytes(), Relaxed);
         round.seen.clear();
         handle.load.take_outcomes(take(&mut round.outcomes));
@@ -551,20 +551,20 @@ impl Driver {
             casts::spawn(Arc::clone(handle), take(&mut round.casts));
         }
         if let Some(net) = self.shared.net() {
-            links::send_frames(&mut self.part, net, handle.index, &mut round.frame);
+            links::send_frames(&mut self.shard, net, handle.index, &mut round.frame);
         }
     }
 }
 
 /// One shard's share of its node's limits.
-fn settings(shared: &Shared, handle: &PartHandle) -> Settings {
+fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
     let config = &shared.config;
     Settings {
         index: handle.index as u16,
         backups: config.backups,
-        waiting_max: (config.waiting_max / PARTS).max(1),
+        waiting_max: (config.waiting_max / SHARDS).max(1),
         bytes_max: handle.load.bytes_max(),
-        servers_max: (config.actors_max / PARTS).max(1),
+        servers_max: (config.actors_max / SHARDS).max(1),
         blank_ticks: REMEMBERED_MS / TICK_MS,
         patience_ticks: in_ticks(config.call_timeout),
         has_disk: shared.writer().is_some(),
@@ -574,10 +574,10 @@ fn settings(shared: &Shared, handle: &PartHandle) -> Settings {
 }
 
 /// The key of a frequent kind of item, so that the round can prefetch it.
-fn key_of(item: &ToPart) -> Option<KeyRef<'_>> {
+fn key_of(item: &ToShard) -> Option<KeyRef<'_>> {
     match item {
-        ToPart::Call { key, .. } => Some(key.borrowed()),
-        ToPart::Ran { server, .. } | ToPart::Served { server, .. } => Some(server.key.borrowed()),
+        ToShard::Call { key, .. } => Some(key.borrowed()),
+        ToShard::Ran { server, .. } | ToShard::Served { server, .. } => Some(server.key.borrowed()),
         _ => None,
     }
 }

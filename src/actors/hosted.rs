@@ -10,7 +10,7 @@ use crate::protocol::blob::Blob;
 use crate::supervisor::Restart;
 
 use super::instance::Instance;
-use super::part::PartHandle;
+use super::part::ShardHandle;
 use super::residents::Resident;
 use super::server::{AwakeServer, Hosting};
 use super::server_slot::ServerSlot;
@@ -37,7 +37,7 @@ pub(crate) trait ServerType: Send + Sync {
 /// The arguments for starting an actor.
 pub(crate) struct Start {
     pub(crate) instance: Arc<Instance>,
-    pub(crate) part: Arc<PartHandle>,
+    pub(crate) shard: Arc<ShardHandle>,
     /// The serialized backup of the actor; empty for a new one.
     pub(crate) data: Blob,
     /// The version of `data`.
@@ -88,6 +88,6 @@ impl<G: GenServer> ServerType for Hosted<G> {
     fn start(&self, start: Start) -> Arc<dyn Resident> {
         let server = AwakeServer::new(Arc::clone(&self.hosting), start.data, start.ver);
         let supervisor = (!self.is_shared).then_some(start.supervisor);
-        ServerSlot::start(start.instance, start.part, server, supervisor)
+        ServerSlot::start(start.instance, start.shard, server, supervisor)
     }
 }

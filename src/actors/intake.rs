@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::net::Event;
 
 use super::inbox::Inbox;
-use super::messages::{ToMembers, ToPart};
+use super::messages::{ToMembers, ToShard};
 use super::runner::Runner;
 use super::shared::CONTROL_LANE;
 
@@ -23,8 +23,8 @@ impl Intake {
             Event::Frame { from, lane, bytes } if lane == CONTROL_LANE => {
                 self.members.push(ToMembers::Control { from, bytes });
             }
-            Event::Frame { from, lane, bytes } => self.put(lane, ToPart::Frame { from, bytes }),
-            Event::MayAsk { lane } => self.put(lane, ToPart::MayAsk),
+            Event::Frame { from, lane, bytes } => self.put(lane, ToShard::Frame { from, bytes }),
+            Event::MayAsk { lane } => self.put(lane, ToShard::MayAsk),
             Event::Due { lanes, here } => {
                 for (lane, runner) in self.runners.iter().enumerate() {
                     if lanes & 1 << lane == 0 {
@@ -33,20 +33,20 @@ impl Intake {
                     if here {
                         runner.run_if_idle();
                     } else {
-                        runner.part().inbox.wake();
+                        runner.shard().inbox.wake();
                     }
                 }
             }
             Event::LinkUp(peer) => {
                 for runner in &self.runners {
-                    runner.part().inbox.push(ToPart::LinkUp);
+                    runner.shard().inbox.push(ToShard::LinkUp);
                 }
                 self.members.push(ToMembers::LinkUp(peer));
             }
             Event::LinkDown { peer, refused } => {
                 for runner in &self.runners {
                     let peer = peer.clone();
-                    runner.part().inbox.push(ToPart::LinkDown { peer });
+                    runner.shard().inbox.push(ToShard::LinkDown { peer });
                 }
                 self.members.push(ToMembers::LinkDown { peer, refused });
             }
@@ -57,9 +57,9 @@ impl Intake {
 
     /// Puts an item into a shard's inbox without waking the shard. The [`Event::Due`] that follows
     /// wakes it.
-    fn put(&self, lane: usize, item: ToPart) {
+    fn put(&self, lane: usize, item: ToShard) {
         if let Some(runner) = self.runners.get(lane) {
-            runner.part().inbox.put(item);
+            runner.shard().inbox.put(item);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Sends the frames of a shard over the links of its node.
 
 use crate::net::{Net, Ties};
-use crate::protocol::part::{Input, Leased, Links, Part};
+use crate::protocol::part::{Input, Leased, Links, Shard};
 use crate::protocol::types::NodeId;
 use crate::wire::Frame;
 
@@ -12,9 +12,9 @@ struct Lane<'a> {
 }
 
 /// Sends each peer the frames that flow control allows now. `frame` is the buffer to fill.
-pub(super) fn send_frames(part: &mut Part, net: &Net, lane: usize, frame: &mut Frame) {
-    let cluster = part.engine().view().cluster;
-    while let Some((peer, head)) = part.next_frame(&mut Lane { net, lane }, frame) {
+pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut Frame) {
+    let cluster = shard.engine().view().cluster;
+    while let Some((peer, head)) = shard.next_frame(&mut Lane { net, lane }, frame) {
         let ties = Ties {
             asks: head.number > 0,
             answers: head.taken.is_some(),
@@ -22,7 +22,7 @@ pub(super) fn send_frames(part: &mut Part, net: &Net, lane: usize, frame: &mut F
         if !net.send(peer, lane, ties, frame.finish(cluster, head)) {
             // This only clears an outbox: it needs no lease, and has no effects.
             let not_sent = Input::NotSent(peer.clone());
-            part.handle(Leased::NO, not_sent);
+            shard.handle(Leased::NO, not_sent);
         }
     }
 }

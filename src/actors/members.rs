@@ -17,7 +17,7 @@ use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
 use crate::net::registry::Claim;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::disks::{self, Absence};
 use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status, Wait};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
@@ -27,7 +27,7 @@ use crate::wire::{self, DecodeError};
 use super::desk::{self, Desk};
 use super::inbox::Wake;
 use super::journal::{self, End, Line, Seen};
-use super::messages::{CommandPort, ToMembers, ToPart};
+use super::messages::{CommandPort, ToMembers, ToShard};
 use super::places::Places;
 use super::shared::Shared;
 use super::terms;
@@ -68,7 +68,7 @@ pub(crate) struct State {
 }
 
 /// All shards, one bit each.
-const ALL: u32 = (1 << PARTS) - 1;
+const ALL: u32 = (1 << SHARDS) - 1;
 
 impl Drop for MembersActor {
     fn drop(&mut self) {
@@ -156,7 +156,7 @@ impl MembersActor {
                 self.step(s, Input::Tick);
                 let status = self.status(s);
                 if self.refuses(s, status) {
-                    self.shared.for_all_parts(|| ToPart::Refuse);
+                    self.shared.for_all_shards(|| ToShard::Refuse);
                 }
             }
             ToMembers::Respond(port) => {
@@ -224,10 +224,10 @@ impl MembersActor {
                 self.step(s, Input::Answered { called, peer });
             }
             ToMembers::Progress {
-                part,
+                shard,
                 epoch,
                 complete,
-            } => self.progress(s, part, epoch, complete),
+            } => self.progress(s, shard, epoch, complete),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
             ToMembers::Disk(item) => {
                 if let Some(input) = s.desk.take(&self.shared, item) {
@@ -278,14 +278,14 @@ impl MembersActor {
         self.carry_out(s, effects);
     }
 
-    fn progress(&self, s: &mut State, part: usize, epoch: Epoch, complete: bool) {
+    fn progress(&self, s: &mut State, shard: usize, epoch: Epoch, complete: bool) {
         if epoch != s.epoch {
             return;
         }
         let (sent, whole) = (s.sent, s.complete);
-        s.sent |= 1 << part;
+        s.sent |= 1 << shard;
         if complete {
-            s.complete |= 1 << part;
+            s.complete |= 1 << shard;
         }
         if s.sent == ALL && sent != ALL {
             self.step(
@@ -298,7 +298,7 @@ impl MembersActor {
         }
         if s.complete == ALL && whole != ALL {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
-            self.shared.parts[0].inbox.push(ToPart::Calm(epoch));
+            self.shared.shards[0].inbox.push(ToShard::Calm(epoch));
             self.shared.memory().on_synced();
             self.step(
                 s,
@@ -348,7 +348,7 @@ impl MembersActor {
                     let had = self.shared.lease.is_valid_in(view);
                     self.shared.lease.set(view, until);
                     if !had && self.shared.lease.is_valid_in(view) {
-                        self.shared.for_all_parts(|| ToPart::Leased);
+                        self.shared.for_all_shards(|| ToShard::Leased);
                     }
                 }
                 Effect::Dial { name, addr } => self.dial(s, name, &addr),
@@ -376,7 +376,7 @@ impl MembersActor {
                     s.desk.end_life();
                     let view = s.machine.view();
                     self.shared.note_members(view);
-                    self.shared.for_all_parts(|| ToPart::Dissolve {
+                    self.shared.for_all_shards(|| ToShard::Dissolve {
                         me: me.id.clone(),
                         view: view.clone(),
                     });
@@ -533,7 +533,7 @@ impl MembersActor {
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == End::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
-        self.shared.for_all_parts(|| ToPart::Install {
+        self.shared.for_all_shards(|| ToShard::Install {
             view: view.clone(),
             left: left.clone(),
         });

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use crate::config::memory::Resident;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::Room;
 use crate::protocol::memory::{Gauge, Ledger, NoRoom, Usage};
 use crate::protocol::types::{Key, NodeId};
@@ -167,7 +167,7 @@ impl Memory {
         self.is_degraded.store(lacks_copies, Relaxed);
         self.is_exhausted
             .store(state.ledger.is_exhausted(), Relaxed);
-        let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / PARTS;
+        let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
         let waiting = own.hard_room() / WAITING_FACTOR + counts.waiting;
         state.limits = Some(Limits {
             room,

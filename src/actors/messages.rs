@@ -22,7 +22,7 @@ use super::listing::Local;
 use super::load::Queued;
 
 /// A message to a shard.
-pub(crate) enum ToPart {
+pub(crate) enum ToShard {
     /// A client calls an actor.
     Call {
         port: Port,
@@ -155,7 +155,7 @@ pub(crate) enum ToMembers {
     Answered { called: NodeName, peer: Member },
     /// One shard has made progress in the barrier.
     Progress {
-        part: usize,
+        shard: usize,
         epoch: Epoch,
         complete: bool,
     },

@@ -42,7 +42,7 @@ impl Mover {
     pub(super) fn tick(
         &mut self,
         shared: &Shared,
-        part: usize,
+        shard: usize,
         servers: &mut Servers,
     ) -> Vec<(Arc<Instance>, NodeId)> {
         self.debt = self.debt.saturating_sub(TICK_BYTES);
@@ -67,7 +67,7 @@ impl Mover {
                 self.has_skipped = true;
                 break;
             }
-            if let Some(to) = rebalancer.target(part as u16, instance.key.kind(), affinity) {
+            if let Some(to) = rebalancer.target(shard as u16, instance.key.kind(), affinity) {
                 self.debt += instance.bytes().max(MOVE_BYTES_MIN);
                 picked.push((instance, to));
             }

@@ -18,7 +18,7 @@ use crate::call::Calls;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
 use crate::log::warn;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::{Answer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection};
 use crate::protocol::part::requests;
 use crate::protocol::types::{KeyRef, Kind, NodeName};
@@ -31,13 +31,13 @@ use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
 use super::memory::Memory;
-use super::messages::ToPart;
+use super::messages::ToShard;
 use super::residents::Residents;
 
 /// The index of the shard that a key belongs to.
-pub(crate) fn part_of(key: KeyRef<'_>) -> usize {
+pub(crate) fn shard_of(key: KeyRef<'_>) -> usize {
     // Use the high bits, since the low bits index the hash tables within a shard.
-    (key.hash() >> 32) as usize % PARTS
+    (key.hash() >> 32) as usize % SHARDS
 }
 
 /// The node, as its actors see it.
@@ -93,11 +93,11 @@ pub(crate) struct Throttles {
 }
 
 /// The state that the clients, actors and driver of one shard share.
-pub(crate) struct PartHandle {
-    /// The index of the shard, from 0 to [`PARTS`] - 1.
+pub(crate) struct ShardHandle {
+    /// The index of the shard, from 0 to [`SHARDS`] - 1.
     pub(crate) index: usize,
     pub(crate) this_node: Arc<ThisNode>,
-    pub(crate) inbox: Inbox<ToPart>,
+    pub(crate) inbox: Inbox<ToShard>,
     pub(crate) load: Arc<Load>,
     pub(crate) residents: Residents,
     pub(crate) lease: Arc<Lease>,
@@ -113,7 +113,7 @@ pub(crate) struct PartHandle {
     pub(super) runtime: Handle,
 }
 
-impl PartHandle {
+impl ShardHandle {
     /// Creates the handle of a shard that runs on the current runtime.
     pub(crate) fn new(
         index: usize,
@@ -171,7 +171,7 @@ impl PartHandle {
             None => (request, queued),
         };
         let (port, wait) = Wait::begin(&self.load);
-        self.tell(ToPart::Call {
+        self.tell(ToShard::Call {
             port: Port::Call(port, client),
             key: key.to_key(),
             request,
@@ -189,7 +189,7 @@ impl PartHandle {
             return Err(Refused::Overloaded);
         }
         let (port, wait) = Wait::begin(&self.load);
-        self.tell(ToPart::Locate {
+        self.tell(ToShard::Locate {
             port: Port::Locate(port),
             key: key.to_key(),
             queued: self.load.queue(REQUEST_BYTES),
@@ -209,7 +209,7 @@ impl PartHandle {
         }
         let (port, wait) = Wait::begin(&self.load);
         let port = Port::List(port);
-        self.tell(ToPart::List {
+        self.tell(ToShard::List {
             port,
             kind,
             from,
@@ -223,7 +223,7 @@ impl PartHandle {
         self.turn.load(Relaxed)
     }
 
-    fn tell(&self, item: ToPart) -> Result<(), Refused> {
+    fn tell(&self, item: ToShard) -> Result<(), Refused> {
         if !self.inbox.put(item) {
             return Err(Refused::Closed);
         }
@@ -248,7 +248,7 @@ impl PartHandle {
     }
 }
 
-impl fmt::Debug for PartHandle {
+impl fmt::Debug for ShardHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shard").finish_non_exhaustive()
     }

@@ -19,19 +19,19 @@ use super::shared::Shared;
 pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
     let (begin, mut pace) = (Instant::now(), shared.pace.subscribe());
     let mut vigil = shared.net().map(Net::vigil);
-    let (mut parts_at, mut members_at) = (Duration::ZERO, Duration::MAX);
+    let (mut shards_at, mut members_at) = (Duration::ZERO, Duration::MAX);
     let (mut rested, mut capacity) = (false, Capacity::default());
-    while runners.iter().any(|it| !it.part().inbox.is_closed()) {
+    while runners.iter().any(|it| !it.shard().inbox.is_closed()) {
         let now = begin.elapsed();
-        if now >= parts_at {
-            let has_missed = rested && now >= parts_at + TICK;
-            parts_at = next(now, TICK);
+        if now >= shards_at {
+            let has_missed = rested && now >= shards_at + TICK;
+            shards_at = next(now, TICK);
             capacity.tick(&shared);
             for runner in &runners {
                 runner.tick();
                 // Make up the missed tick only if no client is waiting: one that arrived meanwhile
                 // has not waited for two ticks.
-                if has_missed && runner.part().load.clients() == 0 {
+                if has_missed && runner.shard().load.clients() == 0 {
                     runner.tick();
                 }
             }
@@ -50,10 +50,10 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
         }
         // While no local client is waiting, the shards' tick may be up to 100 ms late, so that it
         // coalesces with the membership's.
-        rested = runners.iter().all(|it| it.part().load.clients() == 0);
-        let parts_until = if rested { parts_at + TICK } else { parts_at };
+        rested = runners.iter().all(|it| it.shard().load.clients() == 0);
+        let shards_until = if rested { shards_at + TICK } else { shards_at };
         tokio::select! {
-            () = sleep_until((begin + parts_until.min(members_at)).into()) => {}
+            () = sleep_until((begin + shards_until.min(members_at)).into()) => {}
             _ = pace.changed() => {}
         }
     }

@@ -173,13 +173,13 @@ impl Rebalancer {
         self.plan.as_ref().map(|_| self.request.is_some())
     }
 
-    /// The member to which an actor of the shard `part` should move. A load-balancing move consumes
+    /// The member to which an actor of the shard `shard` should move. A load-balancing move consumes
     /// quota.
-    pub(super) fn target(&mut self, part: u16, kind: Kind, affinity: Affinity) -> Option<NodeId> {
+    pub(super) fn target(&mut self, shard: u16, kind: Kind, affinity: Affinity) -> Option<NodeId> {
         let plan = self.plan.as_mut()?;
         if let Affinity::To(caller) = affinity {
             let is_caller =
-                |it: &&Member| Caller::of(Some(Issuer::new(&it.id, part).issue())) == caller;
+                |it: &&Member| Caller::of(Some(Issuer::new(&it.id, shard).issue())) == caller;
             let host = plan
                 .targets
                 .iter()

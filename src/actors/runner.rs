@@ -18,8 +18,8 @@ use crate::sync::lock;
 
 use super::driver::Driver;
 use super::inbox::Wake;
-use super::messages::ToPart;
-use super::part::PartHandle;
+use super::messages::ToShard;
+use super::part::ShardHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
@@ -28,7 +28,7 @@ const SERVERS_AT_ONCE: usize = 16;
 
 /// Runs one shard.
 pub(crate) struct Runner {
-    part: Arc<PartHandle>,
+    shard: Arc<ShardHandle>,
     /// None before the shard's ractor actor has started, after the shard has ended, and after the
     /// driver has panicked.
     driver: Mutex<Option<Box<Driver>>>,
@@ -38,17 +38,17 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    pub(crate) fn new(part: Arc<PartHandle>) -> Self {
+    pub(crate) fn new(shard: Arc<ShardHandle>) -> Self {
         Self {
-            part,
+            shard,
             driver: Mutex::new(None),
             runnable: Mutex::default(),
         }
     }
 
     /// The shard that it runs.
-    pub(crate) fn part(&self) -> &Arc<PartHandle> {
-        &self.part
+    pub(crate) fn shard(&self) -> &Arc<ShardHandle> {
+        &self.shard
     }
 
     /// Runs the driver from the shard's ractor actor.
@@ -76,12 +76,12 @@ impl Runner {
     /// Sends the shard a tick, and has it handled. A shard coalesces the ticks that it finds in one
     /// batch.
     pub(super) fn tick(self: &Arc<Self>) {
-        self.part.inbox.put(ToPart::Tick);
+        self.shard.inbox.put(ToShard::Tick);
         self.run_if_idle();
     }
 
     fn drive_if_idle(&self) {
-        if !self.part.inbox.claim() {
+        if !self.shard.inbox.claim() {
             return;
         }
         let is_done = self.driver.try_lock().is_ok_and(|mut place| {
@@ -99,7 +99,7 @@ impl Runner {
             })
         });
         if !is_done {
-            self.part.inbox.hand_over();
+            self.shard.inbox.hand_over();
         }
     }
 
@@ -143,25 +143,25 @@ impl Runner {
         let driver = lock(&self.driver).take();
         // The lock is released before the actors are dropped.
         drop(driver);
-        self.part.close();
+        self.shard.close();
         let runnable = std::mem::take(&mut *lock(&self.runnable));
         drop(runnable);
     }
 }
 
 /// The ractor actor of a shard. It supervises the shard's actors.
-pub(crate) struct PartActor {
+pub(crate) struct ShardActor {
     pub(crate) runner: Arc<Runner>,
     pub(crate) shared: Arc<Shared>,
 }
 
-impl Drop for PartActor {
+impl Drop for ShardActor {
     fn drop(&mut self) {
         self.runner.close();
     }
 }
 
-impl Actor for PartActor {
+impl Actor for ShardActor {
     type Msg = Wake;
     type State = ();
     type Arguments = View;
@@ -171,9 +171,9 @@ impl Actor for PartActor {
         myself: ActorRef<Wake>,
         view: View,
     ) -> Result<(), ActorProcessingErr> {
-        let part = Arc::clone(self.runner.part());
+        let shard = Arc::clone(self.runner.shard());
         let (shared, supervisor) = (Arc::clone(&self.shared), myself.get_cell());
-        let driver = Driver::new(shared, part, view, supervisor);
+        let driver = Driver::new(shared, shard, view, supervisor);
         *lock(&self.runner.driver) = Some(Box::new(driver));
         Ok(())
     }
@@ -188,7 +188,7 @@ impl Actor for PartActor {
             // Background work can wait: other tasks go first.
             tokio::task::yield_now().await;
         } else {
-            self.runner.part.let_others_ask().await;
+            self.runner.shard.let_others_ask().await;
         }
         let is_done = self.runner.run(|driver| {
             let is_done = driver.rounds();

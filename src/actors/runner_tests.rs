@@ -10,7 +10,7 @@ use crate::actors::client::WeakNodeCalls;
 use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::instance::Instance;
 use crate::actors::load::Queued;
-use crate::actors::messages::ToPart;
+use crate::actors::messages::ToShard;
 use crate::actors::residents::Busy;
 use crate::config::Config;
 use crate::gen_server::{Answer, BoxError, Context, GenServer};
@@ -118,70 +118,70 @@ async fn start() -> (Arc<Runner>, ActorCell) {
         let calls = Arc::new(WeakNodeCalls(itself.clone()));
         Shared::new(calls, me.id.clone(), cluster, config, types, Planted::NONE)
     });
-    let runner = Arc::new(Runner::new(Arc::clone(&shared.parts[0])));
-    let actor = PartActor {
+    let runner = Arc::new(Runner::new(Arc::clone(&shared.shards[0])));
+    let actor = ShardActor {
         runner: Arc::clone(&runner),
         shared,
     };
     let view = View::alone(cluster, me);
     let (actor, _) = Actor::spawn(None, actor, view).await.unwrap();
-    runner.part.inbox.bind(actor.clone());
+    runner.shard.inbox.bind(actor.clone());
     (runner, actor.get_cell())
 }
 
 /// Waits until the shard's ractor actor is idle.
-async fn rests(part: &PartHandle) {
+async fn rests(shard: &ShardHandle) {
     loop {
-        while !part.inbox.claim() {
+        while !shard.inbox.claim() {
             tokio::task::yield_now().await;
         }
         let mut items = Vec::new();
-        if !part.inbox.take(&mut items) {
+        if !shard.inbox.take(&mut items) {
             return;
         }
-        part.inbox.hand_over();
+        shard.inbox.hand_over();
     }
 }
 
 /// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor is
 /// active there.
-fn kill(part: &PartHandle) -> oneshot::Receiver<bool> {
+fn kill(shard: &ShardHandle) -> oneshot::Receiver<bool> {
     let (port, answer) = oneshot::channel();
     let key = key("fake");
-    part.inbox.put(ToPart::Kill { key, port });
+    shard.inbox.put(ToShard::Kill { key, port });
     answer
 }
 
 #[tokio::test]
 async fn while_the_actor_rests_others_run_the_driver() {
     let (runner, _actor) = start().await;
-    let part = &runner.part;
-    rests(part).await;
-    let mut here = kill(part);
+    let shard = &runner.shard;
+    rests(shard).await;
+    let mut here = kill(shard);
     runner.run_if_idle();
     assert_eq!(here.try_recv(), Ok(false));
 
-    assert!(part.inbox.claim());
-    let mut later = kill(part);
+    assert!(shard.inbox.claim());
+    let mut later = kill(shard);
     runner.run_if_idle();
     assert!(later.try_recv().is_err(), "somebody else runs it");
-    part.inbox.hand_over();
+    shard.inbox.hand_over();
     assert_eq!(later.await, Ok(false));
 }
 
 #[tokio::test]
-async fn a_panic_of_the_driver_ends_the_parts_actor_and_nobody_waits() {
+async fn a_panic_of_the_driver_ends_the_shard_and_nobody_waits() {
     let (runner, actor) = start().await;
-    let part = &runner.part;
-    rests(part).await;
-    part.residents.insert(Fake::server(|| {}));
-    let killed = kill(part);
+    let shard = &runner.shard;
+    rests(shard).await;
+    shard.residents.insert(Fake::server(|| {}));
+    let killed = kill(shard);
     runner.run_if_idle();
     assert_eq!(killed.await, Ok(true));
     let has_ended = || actor.get_status() == ActorStatus::Stopped;
     until("the actor has ended", has_ended).await;
-    until("the shard has ended", || part.inbox.is_closed()).await;
-    let refused = part.call(
+    until("the shard has ended", || shard.inbox.is_closed()).await;
+    let refused = shard.call(
         key("one").borrowed(),
         request(),
         Client::new(Duration::MAX, false),
@@ -201,7 +201,7 @@ fn request() -> Request {
 
 /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the actor's
 /// key.
-async fn server_of(part: &Arc<PartHandle>) -> Key {
+async fn server_of(shard: &Arc<ShardHandle>) -> Key {
     let mut view = View::alone(ClusterId(1), member("a@h"));
     view.epoch = view.epoch.next();
     view.members.push(member("b@h"));
@@ -210,9 +210,9 @@ async fn server_of(part: &Arc<PartHandle>) -> Key {
     let key = keys.find(|key| placement.home(key) == Some(&me));
     let key = key.expect("half of them are at home here");
     let left = Vec::new();
-    part.inbox.push(ToPart::Install { view, left });
-    let _reply = part.call(key.borrowed(), request(), Client::new(Duration::MAX, false));
-    let is_here = || part.residents.get_open(key.borrowed()).is_some();
+    shard.inbox.push(ToShard::Install { view, left });
+    let _reply = shard.call(key.borrowed(), request(), Client::new(Duration::MAX, false));
+    let is_here = || shard.residents.get_open(key.borrowed()).is_some();
     until("it is active here", is_here).await;
     key
 }
@@ -221,11 +221,11 @@ async fn server_of(part: &Arc<PartHandle>) -> Key {
 #[tokio::test]
 async fn what_a_server_did_that_has_ended_does_not_count() {
     let (runner, _actor) = start().await;
-    let part = &runner.part;
-    let key = server_of(part).await;
-    let resident = || part.residents.get(key.borrowed());
+    let shard = &runner.shard;
+    let key = server_of(shard).await;
+    let resident = || shard.residents.get(key.borrowed());
     let server = Arc::clone(resident().expect("it was waited for").instance());
-    part.inbox.push(ToPart::Ended(Arc::clone(&server)));
+    shard.inbox.push(ToShard::Ended(Arc::clone(&server)));
     until("it has ended", || server.has_ended()).await;
 
     let (port, _answer) = oneshot::channel();
@@ -233,13 +233,13 @@ async fn what_a_server_did_that_has_ended_does_not_count() {
         reply: Default::default(),
         data: Some(Default::default()),
     };
-    part.load.add_outcome(ran.weight());
-    part.inbox.push(ToPart::Served {
+    shard.load.add_outcome(ran.weight());
+    shard.inbox.push(ToShard::Served {
         server: Arc::clone(&server),
         port: Port::Call(port, Client::new(Duration::MAX, false)),
         request: request(),
         ran,
-        queued: part.load.queue(request().weight()),
+        queued: shard.load.queue(request().weight()),
     });
     let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
     until("its next activation runs here", successor).await;
@@ -248,14 +248,14 @@ async fn what_a_server_did_that_has_ended_does_not_count() {
 #[tokio::test]
 async fn nothing_of_a_server_that_has_crashed_stays_in_memory() {
     let (runner, _actor) = start().await;
-    let part = &runner.part;
-    let key = server_of(part).await;
-    let server = part.residents.get(key.borrowed());
+    let shard = &runner.shard;
+    let key = server_of(shard).await;
+    let server = shard.residents.get(key.borrowed());
     let server = server.expect("it was waited for");
     let left = Arc::downgrade(&server);
-    let ended = ToPart::Ended(Arc::clone(server.instance()));
+    let ended = ToShard::Ended(Arc::clone(server.instance()));
     drop(server);
-    part.inbox.push(ended);
+    shard.inbox.push(ended);
     until("its memory is free", || left.strong_count() == 0).await;
 }
 

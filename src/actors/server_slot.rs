@@ -33,8 +33,8 @@ use super::contain::discard;
 use super::inbox::local_message;
 use super::instance::Instance;
 use super::load::Queued;
-use super::messages::ToPart;
-use super::part::PartHandle;
+use super::messages::ToShard;
+use super::part::ShardHandle;
 use super::residents::{Busy, Resident};
 use super::server::{AwakeServer, Health, Served};
 use super::turns::{Left, Turns};
@@ -45,7 +45,7 @@ const AT_ONCE_MAX: usize = 16;
 /// The slot of one actor.
 pub(super) struct ServerSlot<G: GenServer> {
     instance: Arc<Instance>,
-    part: Arc<PartHandle>,
+    shard: Arc<ShardHandle>,
     actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
@@ -76,7 +76,7 @@ impl<G: GenServer> ServerSlot<G> {
     /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
-        part: Arc<PartHandle>,
+        shard: Arc<ShardHandle>,
         server: AwakeServer<G>,
         supervisor: Option<ActorCell>,
     ) -> Arc<dyn Resident> {
@@ -89,7 +89,7 @@ impl<G: GenServer> ServerSlot<G> {
         });
         Arc::new(Self {
             instance,
-            part,
+            shard,
             actor,
             turns: Turns::new(server),
         })
@@ -103,7 +103,7 @@ impl<G: GenServer> ServerSlot<G> {
     ) -> Result<(AwakeServer<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
-            let served = server.serve(&slot.instance, &slot.part.this_node, &request);
+            let served = server.serve(&slot.instance, &slot.shard.this_node, &request);
             let served = served.await;
             (server, served)
         });
@@ -115,7 +115,7 @@ impl<G: GenServer> ServerSlot<G> {
         let (slot, mut call) = (Arc::clone(&self), Some((running, caller)));
         let has_begun = self.turns.wait(|| {
             let (running, caller) = call.take().expect("it is begun once");
-            let task = slot.part.runtime.clone().spawn(slot.end_of(running));
+            let task = slot.shard.runtime.clone().spawn(slot.end_of(running));
             let task = task.abort_handle();
             Waiting { task, caller }
         });
@@ -132,22 +132,22 @@ impl<G: GenServer> ServerSlot<G> {
         if let Some(Waiting { caller, .. }) = self.turns.end_wait() {
             let report = || self.report(served.ran, served.ver, caller);
             self.with_casts(served.ver, served.casts, report);
-            self.part.inbox.wake();
+            self.shard.inbox.wake();
             if self.release(server, served.health) {
                 Arc::clone(&self).run();
             }
-            self.part.inbox.wake();
+            self.shard.inbox.wake();
         }
     }
 
     /// Delivers the outcome of a call: to the client if the actor may answer by itself, otherwise
     /// to the shard.
     fn report(&self, ran: Ran, ver: u64, caller: Option<Caller>) {
-        self.instance.set_used(self.part.now());
+        self.instance.set_used(self.shard.now());
         let Some(caller) = caller else {
-            self.part.load.add_outcome(ran.weight());
+            self.shard.load.add_outcome(ran.weight());
             let server = Arc::clone(&self.instance);
-            self.part.inbox.put(ToPart::Ran { server, ran });
+            self.shard.inbox.put(ToShard::Ran { server, ran });
             return;
         };
         match self.answer_to_read(ran, ver) {
@@ -162,12 +162,12 @@ impl<G: GenServer> ServerSlot<G> {
     /// between, so that a stopping node waits for them.
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
-        let queued = (!casts.is_empty()).then(|| self.part.load.queue(REQUEST_BYTES));
+        let queued = (!casts.is_empty()).then(|| self.shard.load.queue(REQUEST_BYTES));
         let reported = report();
         if let Some(queued) = queued {
             self.instance.add_unseen();
             let server = Arc::clone(&self.instance);
-            self.part.inbox.push(ToPart::Casts {
+            self.shard.inbox.push(ToShard::Casts {
                 server,
                 ver,
                 casts,
@@ -178,9 +178,9 @@ impl<G: GenServer> ServerSlot<G> {
     }
 
     fn tell_served(&self, caller: Caller, ran: Ran) {
-        self.part.load.add_outcome(ran.weight());
+        self.shard.load.add_outcome(ran.weight());
         self.instance.add_unseen();
-        self.part.inbox.put(ToPart::Served {
+        self.shard.inbox.put(ToShard::Served {
             server: Arc::clone(&self.instance),
             port: Port::Call(caller.port, caller.client),
             request: caller.request,
@@ -192,7 +192,7 @@ impl<G: GenServer> ServerSlot<G> {
     /// Registers a client that has to wait. Returns the actor's side and the client's side of the
     /// reply channel.
     fn caller(&self, request: Request, queued: Queued, client: Client) -> (Caller, Wait<Answer>) {
-        let (port, wait) = Wait::begin(&self.part.load);
+        let (port, wait) = Wait::begin(&self.shard.load);
         let caller = Caller {
             port,
             client,
@@ -209,7 +209,7 @@ impl<G: GenServer> ServerSlot<G> {
     /// Returns the outcome of the call if the shard must answer.
     fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<Answer, Ran> {
         match ran {
-            Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.part.lease) => {
+            Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.shard.lease) => {
                 Ok(Answer::Reply(reply))
             }
             ran => Err(ran),
@@ -233,13 +233,13 @@ impl<G: GenServer> ServerSlot<G> {
 
     /// Runs the queue in a task of its own, as soon as the shard has room for outcomes.
     fn run_later(self: Arc<Self>) {
-        let part = Arc::clone(&self.part);
-        let runtime = part.runtime.clone();
+        let shard = Arc::clone(&self.shard);
+        let runtime = shard.runtime.clone();
         runtime.spawn(async move {
-            part.inbox.wake();
-            part.load.room().await;
+            shard.inbox.wake();
+            shard.load.room().await;
             self.run();
-            part.inbox.wake();
+            shard.inbox.wake();
         });
     }
 
@@ -260,7 +260,7 @@ impl<G: GenServer> ServerSlot<G> {
     fn answer_question(&self, request: Request, question: Question) {
         let answer = |request, reply| {
             let server = Arc::clone(&self.instance);
-            self.part.inbox.put(ToPart::AnsweredEarly {
+            self.shard.inbox.put(ToShard::AnsweredEarly {
                 server,
                 request,
                 reply,
@@ -272,10 +272,10 @@ impl<G: GenServer> ServerSlot<G> {
                 .withdraw(is_it, |call| answer(call, Question::refusal()));
         }
         let is_queued = self.turns.has(is_it);
-        let open = self.part.this_node.open_calls.of(&self.instance.key);
+        let open = self.shard.this_node.open_calls.of(&self.instance.key);
         let reply = call::answered(&(is_queued, open)).unwrap_or_default();
         answer(request, reply);
-        self.part.inbox.wake();
+        self.shard.inbox.wake();
     }
 
     /// Returns a call that the actor did not finish to the shard, for the next activation.
@@ -283,7 +283,7 @@ impl<G: GenServer> ServerSlot<G> {
         if let Some(caller) = caller
             && !caller.port.is_closed()
         {
-            self.part.inbox.push(ToPart::Call {
+            self.shard.inbox.push(ToShard::Call {
                 port: Port::Call(caller.port, caller.client),
                 key: self.instance.key.clone(),
                 request: caller.request,
@@ -327,7 +327,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             health,
             casts,
         } = served;
-        self.instance.set_used(self.part.now());
+        self.instance.set_used(self.shard.now());
         let reply = self.with_casts(ver, casts, || match self.answer_to_read(ran, ver) {
             Ok(answer) => Reply::Now(answer),
             Err(ran) => {
@@ -340,7 +340,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             Arc::clone(&self).run_later();
         }
         if let Reply::Later(_) = reply {
-            self.part.inbox.wake();
+            self.shard.inbox.wake();
         }
         Ok(reply)
     }
@@ -357,7 +357,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
 
     fn run(self: Arc<Self>) {
         for _ in 0..AT_ONCE_MAX {
-            if !self.part.load.has_room() {
+            if !self.shard.load.has_room() {
                 break;
             }
             let Some((server, request)) = self.turns.next() else {
@@ -381,7 +381,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
 
     fn last_words(&self) -> Result<Option<LastWords>, Busy> {
         let server = self.turns.take_idle().ok_or(Busy)?;
-        let words = server.last_words(&self.part.this_node);
+        let words = server.last_words(&self.shard.this_node);
         // Only the driver queues calls, and the driver is executing this. A client that arrived
         // meanwhile has gone to the driver's inbox.
         self.turns.release(server);
@@ -404,8 +404,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             // notified.
             Some(actor) => drop(actor.cast(Crashed)),
             None => {
-                let ended = ToPart::Ended(Arc::clone(&self.instance));
-                self.part.inbox.push(ended);
+                let ended = ToShard::Ended(Arc::clone(&self.instance));
+                self.shard.inbox.push(ended);
             }
         }
     }

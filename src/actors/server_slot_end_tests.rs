@@ -40,7 +40,7 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
 }
 
 #[tokio::test]
-async fn one_that_its_part_stops_says_nothing() {
+async fn an_actor_that_its_shard_stops_reports_nothing() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let (server, _other) = (bench.server("gone"), bench.server("other"));
@@ -54,31 +54,31 @@ async fn one_that_its_part_stops_says_nothing() {
 }
 
 #[tokio::test]
-async fn where_the_part_has_ended_nobody_waits() {
+async fn where_the_shard_has_ended_nobody_waits() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("one");
-        bench.part.inbox.close();
+        bench.shard.inbox.close();
         let Ok(Reply::Later(wait)) = bench.call("one", 1) else {
             unreachable!("its actor is there");
         };
         assert!(wait.answer().await.is_none());
         assert!(matches!(bench.call("nobody", 1), Err(Refused::Closed)));
-        assert_eq!(bench.part.load.clients(), 0);
+        assert_eq!(bench.shard.load.clients(), 0);
     }
 }
 
 /// When the shard ends, a suspended handler is dropped, and its client learns that no answer will
 /// come.
 #[tokio::test]
-async fn nobody_goes_on_where_the_part_has_ended() {
+async fn nobody_goes_on_where_the_shard_has_ended() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("slow");
         let Ok(Reply::FromHandler(wait)) = bench.call("slow", -10) else {
             unreachable!("it waits for a permit");
         };
-        bench.part.close();
+        bench.shard.close();
         assert!(wait.answer().await.is_none());
         bench.permits.add_permits(1);
         let is_unused = || bench.permits.available_permits() == 1;
@@ -110,7 +110,7 @@ async fn a_destructor_that_panics_harms_nobody() {
         let server = bench.server_from(&server, "one", (Blob::EMPTY, 0));
         give(&server, request(5));
         assert_eq!(bench.hears().await, "one gave 5");
-        assert!(bench.part.residents.remove(server.instance()).is_some());
+        assert!(bench.shard.residents.remove(server.instance()).is_some());
         drop(server);
         all_dropped().await;
     }
@@ -150,7 +150,7 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
             bench.is_fixed.store(fixed, Relaxed);
             let server = bench.server_from(&*bench.sums, "one", (data.clone(), ver));
             give(&server, with_id(number as u128, number));
-            let ToPart::Ran { ran, .. } = bench.hears_item().await else {
+            let ToShard::Ran { ran, .. } = bench.hears_item().await else {
                 unreachable!("it was given a call");
             };
             came_to.push(outcome(&ran));
@@ -164,7 +164,7 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
             if !fixed {
                 assert_eq!(bench.hears().await, "one ended");
             }
-            bench.part.residents.remove(server.instance());
+            bench.shard.residents.remove(server.instance());
             server.stop();
         }
         assert_eq!(came_to, ["failed", "failed", "5", "failed"]);
@@ -196,7 +196,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let mut server = AwakeServer::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now, now);
-            let served = server.serve(&instance, &bench.part.this_node, &request);
+            let served = server.serve(&instance, &bench.shard.this_node, &request);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Read { .. } | Ran::Unknown => unreachable!("it is no retry"),

@@ -152,7 +152,7 @@ type Actors = Arc<Mutex<HashMap<ActorId, Arc<Instance>>>>;
 /// Stands in for the shard's ractor actor, which notifies the shard when an actor's ractor actor
 /// fails.
 struct Supervisor {
-    part: Arc<PartHandle>,
+    shard: Arc<ShardHandle>,
     actors: Actors,
 }
 
@@ -174,7 +174,7 @@ impl Actor for Supervisor {
         if let SupervisionEvent::ActorFailed(actor, _) = event {
             let server = lock(&self.actors).remove(&actor.get_id());
             let server = server.expect("only the ractor actors of actors fail");
-            self.part.inbox.push(ToPart::Ended(server));
+            self.shard.inbox.push(ToShard::Ended(server));
         }
         Ok(())
     }
@@ -182,14 +182,14 @@ impl Actor for Supervisor {
 
 /// A shard with actors. The test reads the shard's inbox in place of a driver.
 struct Bench {
-    part: Arc<PartHandle>,
+    shard: Arc<ShardHandle>,
     permits: Arc<Semaphore>,
     is_fixed: Arc<AtomicBool>,
     sums: Arc<Hosted<Sums>>,
     supervisor: ActorRef<Wake>,
     actors: Actors,
     /// Items from the shard's inbox that the test has not examined yet.
-    heard: Mutex<VecDeque<ToPart>>,
+    heard: Mutex<VecDeque<ToShard>>,
 }
 
 impl Bench {
@@ -211,7 +211,7 @@ impl Bench {
             name: NodeName::new("a@h"),
             calls: Arc::new(Nobody),
         };
-        let part = Arc::new(PartHandle::new(
+        let shard = Arc::new(ShardHandle::new(
             0,
             Arc::new(this_node),
             load,
@@ -219,7 +219,7 @@ impl Bench {
         ));
         let actors = Actors::default();
         let supervisor = Supervisor {
-            part: part.clone(),
+            shard: shard.clone(),
             actors: actors.clone(),
         };
         let sums = Sums {
@@ -227,7 +227,7 @@ impl Bench {
             is_fixed: Arc::clone(&is_fixed),
         };
         Self {
-            part,
+            shard,
             sums: Arc::new(Hosted::new(sums, is_shared)),
             permits,
             is_fixed,
@@ -253,7 +253,7 @@ impl Bench {
         let mut actors = lock(&self.actors);
         let server = server.start(Start {
             instance: Arc::new(Instance::new(key, Epoch(1), 0)),
-            part: Arc::clone(&self.part),
+            shard: Arc::clone(&self.shard),
             data,
             ver,
             supervisor: self.supervisor.get_cell(),
@@ -261,14 +261,14 @@ impl Bench {
         if let Some(actor) = server.actor() {
             actors.insert(actor, Arc::clone(server.instance()));
         }
-        self.part.residents.insert(server.clone());
+        self.shard.residents.insert(server.clone());
         server
     }
 
     /// A client calls an actor.
     fn call(&self, name: &str, number: i64) -> Result<Reply, Refused> {
         let key = Key::new(Kind::of(Sums::NAME), name);
-        self.part.call(
+        self.shard.call(
             key.borrowed(),
             request(number),
             Client::new(Duration::MAX, false),
@@ -280,7 +280,7 @@ impl Bench {
         said(&self.hears_item().await)
     }
 
-    async fn hears_item(&self) -> ToPart {
+    async fn hears_item(&self) -> ToShard {
         let mut item = None;
         until("the shard receives an item", || {
             item = self.heard();
@@ -302,10 +302,10 @@ impl Bench {
     }
 
     /// The next item in the shard's inbox, if there is one.
-    fn heard(&self) -> Option<ToPart> {
+    fn heard(&self) -> Option<ToShard> {
         let mut heard = lock(&self.heard);
         let mut items = Vec::new();
-        self.part.inbox.take(&mut items);
+        self.shard.inbox.take(&mut items);
         heard.extend(items);
         heard.pop_front()
     }
@@ -322,12 +322,12 @@ fn request(number: i64) -> Request {
     call::request(None, &[], &number).unwrap()
 }
 
-fn said(item: &ToPart) -> String {
+fn said(item: &ToShard) -> String {
     match item {
-        ToPart::Served { server, ran, .. } => format!("{} {}", server.key.name(), outcome(ran)),
-        ToPart::Ran { server, ran } => format!("{} gave {}", server.key.name(), outcome(ran)),
-        ToPart::Ended(server) => format!("{} ended", server.key.name()),
-        ToPart::Call { key, request, .. } => {
+        ToShard::Served { server, ran, .. } => format!("{} {}", server.key.name(), outcome(ran)),
+        ToShard::Ran { server, ran } => format!("{} gave {}", server.key.name(), outcome(ran)),
+        ToShard::Ended(server) => format!("{} ended", server.key.name()),
+        ToShard::Call { key, request, .. } => {
             let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
                 unreachable!("nothing else is asked");
             };
@@ -370,7 +370,7 @@ async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
 }
 
 #[tokio::test]
-async fn a_call_that_finds_its_server_busy_goes_to_the_part() {
+async fn a_call_that_finds_its_server_busy_goes_to_the_shard() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("one");
@@ -407,16 +407,16 @@ async fn what_a_server_did_is_told_in_order_whoever_asked() {
         let mut sum = 0;
         while sum < CLIENTS * CALLS {
             match bench.hears_item().await {
-                ToPart::Call { request, .. } => {
+                ToShard::Call { request, .. } => {
                     if server.queue(request) {
                         let server = Arc::clone(&server);
                         tokio::spawn(async move { server.run() });
                     }
                 }
-                ToPart::Served { ran, .. } | ToPart::Ran { ran, .. } => {
+                ToShard::Served { ran, .. } | ToShard::Ran { ran, .. } => {
                     sum += 1;
                     assert_eq!(outcome(&ran), sum.to_string());
-                    bench.part.load.take_outcomes(ran.weight());
+                    bench.shard.load.take_outcomes(ran.weight());
                 }
                 _ => unreachable!("nothing else happens"),
             }
@@ -435,12 +435,12 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
             let key = Key::new(Kind::of(Sums::NAME), "one");
             let request = Request { id, ..request(5) };
             bench
-                .part
+                .shard
                 .call(key.borrowed(), request, Client::new(Duration::MAX, false))
                 .unwrap()
         };
         assert!(matches!(again(), Reply::Later(_)));
-        let ToPart::Served { server, .. } = bench.hears_item().await else {
+        let ToShard::Served { server, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
         };
         // The read must go through the shard, since the new state is not replicated yet.
@@ -448,9 +448,9 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         assert_eq!(bench.hears().await, "one 5");
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
         let view = View::alone(ClusterId(7), member);
-        bench.part.lease.set(&view, Millis(u64::MAX));
+        bench.shard.lease.set(&view, Millis(u64::MAX));
         server.set_backed_up(&view, 1);
-        let waits = || (bench.part.load.bytes(), bench.part.load.clients());
+        let waits = || (bench.shard.load.bytes(), bench.shard.load.clients());
         let before = waits();
         let Reply::Now(Answer::Reply(reply)) = again() else {
             unreachable!("nobody has to be asked");
@@ -481,7 +481,7 @@ async fn where_too_many_wait_nothing_is_handled() {
 /// If the inner handler ran nested in the outer one, the stack could grow without bound, and one
 /// panic could get the other's report.
 #[tokio::test]
-async fn a_handler_that_calls_another_server_leaves_the_call_to_the_part() {
+async fn a_handler_that_calls_another_server_leaves_the_call_to_the_shard() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("inner");
@@ -516,15 +516,15 @@ async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
 }
 
 #[tokio::test]
-async fn servers_wait_while_the_part_has_too_many_outcomes() {
+async fn servers_wait_while_the_shard_has_too_many_outcomes() {
     for is_shared in WAYS {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("one");
-        bench.part.load.add_outcome(1 << 20);
+        bench.shard.load.add_outcome(1 << 20);
         give(&server, request(1));
         tokio::task::yield_now().await;
         assert!(bench.heard().is_none());
-        bench.part.load.take_outcomes(1 << 20);
+        bench.shard.load.take_outcomes(1 << 20);
         assert_eq!(bench.hears().await, "one gave 1");
     }
 }

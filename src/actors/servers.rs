@@ -10,7 +10,7 @@ use std::time::Instant;
 use ractor::{ActorCell, ActorId};
 
 use crate::call;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::balance::Affinity;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
@@ -21,7 +21,7 @@ use crate::sync::lock;
 use super::hosted::Start;
 use super::idle::Idle;
 use super::instance::{Instance, Traffic};
-use super::part::PartHandle;
+use super::part::ShardHandle;
 use super::residents::Resident;
 use super::shared::Shared;
 
@@ -35,7 +35,7 @@ const FRUGAL_FROM: usize = 64 * 1024;
 /// The active actors of one shard.
 pub(super) struct Servers {
     shared: Arc<Shared>,
-    part: Arc<PartHandle>,
+    shard: Arc<ShardHandle>,
     /// The shard's ractor actor.
     supervisor: ActorCell,
     /// The actors that have a ractor actor, by its id.
@@ -64,11 +64,11 @@ pub(super) struct Idler {
 }
 
 impl Servers {
-    pub(super) fn new(shared: Arc<Shared>, part: Arc<PartHandle>, supervisor: ActorCell) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, shard: Arc<ShardHandle>, supervisor: ActorCell) -> Self {
         Self {
             idle: Idle::new(shared.config.idle, Instant::now()),
             shared,
-            part,
+            shard,
             supervisor,
             actors: HashMap::new(),
             failed_starts: HashMap::new(),
@@ -83,13 +83,13 @@ impl Servers {
 
     /// The actor of that generation, if it is active here.
     pub(super) fn get(&self, key: &Key, gen_: Epoch) -> Option<Arc<dyn Resident>> {
-        let server = self.part.residents.get(key.borrowed());
+        let server = self.shard.residents.get(key.borrowed());
         server.filter(|server| server.instance().gen_ == gen_)
     }
 
     /// Starts an actor from `data`, its backup at version `ver`.
     pub(super) fn start(&mut self, key: Key, gen_: Epoch, data: Blob, ver: u64) {
-        if let Some(before) = self.part.residents.get(key.borrowed()) {
+        if let Some(before) = self.shard.residents.get(key.borrowed()) {
             self.stop(before.instance());
         }
         self.idle.started(&key);
@@ -102,7 +102,7 @@ impl Servers {
         *lock(&instance.traffic) = Traffic::new(self.ticks);
         let server = hosted.start(Start {
             instance: Arc::new(instance),
-            part: Arc::clone(&self.part),
+            shard: Arc::clone(&self.shard),
             data,
             ver,
             supervisor: self.supervisor.clone(),
@@ -110,7 +110,7 @@ impl Servers {
         if let Some(actor) = server.actor() {
             self.actors.insert(actor, Arc::clone(server.instance()));
         }
-        self.part.residents.insert(server);
+        self.shard.residents.insert(server);
     }
 
     /// Puts a call into an actor's queue. A task runs the queue after the shard's round.
@@ -155,7 +155,7 @@ impl Servers {
 
     /// Stops an active actor.
     pub(super) fn stop(&mut self, instance: &Arc<Instance>) {
-        if let Some(server) = self.part.residents.remove(instance) {
+        if let Some(server) = self.shard.residents.remove(instance) {
             // Even if its ractor actor has ended, a handler may still be suspended.
             server.stop();
             let kind = instance.key.kind();
@@ -168,7 +168,7 @@ impl Servers {
 
     /// Stops all actors, because the node begins a new incarnation.
     pub(super) fn clear(&mut self) {
-        self.part.residents.clear();
+        self.shard.residents.clear();
         self.idle.clear();
         self.busy.clear();
         (self.are_retired, self.bytes) = (false, 0);
@@ -201,7 +201,7 @@ impl Servers {
 
     /// The number of buckets in the table of active actors.
     pub(super) fn places(&self) -> usize {
-        self.part.residents.places()
+        self.shard.residents.places()
     }
 
     /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each
@@ -213,7 +213,7 @@ impl Servers {
         mut found: impl FnMut(&Arc<Instance>, Affinity),
     ) {
         let (tick, has_room) = (self.ticks, !self.take_too_much());
-        self.part.residents.visit(places, |instance| {
+        self.shard.residents.visit(places, |instance| {
             if has_room && instance.is_frugal() {
                 instance.set_frugal(false);
             }
@@ -284,16 +284,16 @@ impl Servers {
             });
         }
         let due = self.idle.turn(now);
-        self.part.turn.store(self.idle.now(), Relaxed);
-        let awake_max = self.shared.config.awake_max / PARTS;
-        let too_many = self.part.residents.len().saturating_sub(awake_max);
+        self.shard.turn.store(self.idle.now(), Relaxed);
+        let awake_max = self.shared.config.awake_max / SHARDS;
+        let too_many = self.shard.residents.len().saturating_sub(awake_max);
         let early = self.oldest(too_many);
         let due = due.into_iter().filter_map(|key| self.idler(key, false));
         due.chain(early).collect()
     }
 
     fn idler(&mut self, key: Key, early: bool) -> Option<Idler> {
-        let Some(server) = self.part.residents.get(key.borrowed()) else {
+        let Some(server) = self.shard.residents.get(key.borrowed()) else {
             let gen_ = None;
             return Some(Idler { key, gen_, early });
         };

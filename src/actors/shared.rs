@@ -14,7 +14,7 @@ use crate::guardian::Guardian;
 use crate::info::ViewInfo;
 use crate::log::warn;
 use crate::net::{Net, Ties};
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::disks::{Ending, Standing};
 use crate::protocol::engine::CENSUSES_MAX;
@@ -32,14 +32,14 @@ use super::inbox::Inbox;
 use super::lease::Lease;
 use super::load::Load;
 use super::memory::Memory;
-use super::messages::{ToMembers, ToPart};
-use super::part::{PartHandle, ThisNode, Throttles};
+use super::messages::{ToMembers, ToShard};
+use super::part::{ShardHandle, ThisNode, Throttles};
 use super::rebalancer::Rebalancer;
 use super::tally::Tally;
 use super::writer::Writer;
 
 /// The lane of the membership's messages. The lanes before it belong to the shards.
-pub(crate) const CONTROL_LANE: usize = PARTS;
+pub(crate) const CONTROL_LANE: usize = SHARDS;
 
 /// The shared state of one node.
 pub(crate) struct Shared {
@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) types: HashMap<Kind, Arc<dyn ServerType>>,
     pub(crate) planted: Planted,
-    pub(crate) parts: Vec<Arc<PartHandle>>,
+    pub(crate) shards: Vec<Arc<ShardHandle>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
     /// The tick interval that the membership needs. None on a solo node.
     pub(super) pace: watch::Sender<Option<Duration>>,
@@ -95,8 +95,8 @@ impl Shared {
         planted: Planted,
     ) -> Self {
         let info = ViewInfo::of(&View::alone(cluster, Member::new(me.clone(), "")));
-        let bytes_max = config.waiting_bytes_max / PARTS;
-        let waiting_max = (config.waiting_max / PARTS).max(1);
+        let bytes_max = config.waiting_bytes_max / SHARDS;
+        let waiting_max = (config.waiting_max / SHARDS).max(1);
         let lease = Arc::new(Lease::new());
         let data = config.data.as_ref().filter(|_| config.crash_files);
         let this_node = Arc::new(ThisNode {
@@ -113,11 +113,11 @@ impl Shared {
             name: me.name.clone(),
             types,
             planted,
-            parts: (0..PARTS)
+            shards: (0..SHARDS)
                 .map(|index| {
                     let load = Load::new(bytes_max, waiting_max);
                     let (this_node, lease) = (Arc::clone(&this_node), Arc::clone(&lease));
-                    Arc::new(PartHandle::new(index, this_node, load, lease))
+                    Arc::new(ShardHandle::new(index, this_node, load, lease))
                 })
                 .collect(),
             rebalancer: Mutex::new(Rebalancer::new(None, &config.release)),
@@ -146,7 +146,7 @@ impl Shared {
 
     /// The node's memory accounting.
     pub(crate) fn memory(&self) -> &Memory {
-        &self.parts[0].this_node.memory
+        &self.shards[0].this_node.memory
     }
 
     /// The sorted names of the members that have no memory for further copies.
@@ -163,8 +163,8 @@ impl Shared {
     /// The largest state of each actor type that this node hosts, sorted by type.
     pub(crate) fn largest_states(&self) -> Vec<LargestState> {
         let of_kind = |(kind, hosted): (&Kind, &Arc<dyn ServerType>)| {
-            let of_part = |part: &Arc<PartHandle>| {
-                let actors = lock(&part.actors);
+            let of_shard = |shard: &Arc<ShardHandle>| {
+                let actors = lock(&shard.actors);
                 actors
                     .largest
                     .iter()
@@ -173,7 +173,7 @@ impl Shared {
             };
             LargestState {
                 server_type: hosted.name().to_owned(),
-                bytes: self.parts.iter().filter_map(of_part).max().unwrap_or(0) as u64,
+                bytes: self.shards.iter().filter_map(of_shard).max().unwrap_or(0) as u64,
             }
         };
         let mut states: Vec<LargestState> = self.types.iter().map(of_kind).collect();
@@ -240,9 +240,9 @@ impl Shared {
     }
 
     /// Records that a shard no longer waits for a peer's acknowledgement.
-    pub(crate) fn give_up(&self, to: &NodeId, part: usize) {
+    pub(crate) fn give_up(&self, to: &NodeId, shard: usize) {
         if let Some(net) = self.net() {
-            net.give_up(to, part);
+            net.give_up(to, shard);
         }
     }
 
@@ -265,9 +265,9 @@ impl Shared {
     }
 
     /// Reports a shard's progress in the barrier to the membership.
-    pub(crate) fn progress(&self, part: usize, epoch: Epoch, complete: bool) {
+    pub(crate) fn progress(&self, shard: usize, epoch: Epoch, complete: bool) {
         self.members.push(ToMembers::Progress {
-            part,
+            shard,
             epoch,
             complete,
         });
@@ -297,18 +297,20 @@ impl Shared {
     }
 
     /// Pushes an item into the inbox of every shard.
-    pub(crate) fn for_all_parts(&self, mut item: impl FnMut() -> ToPart) {
-        self.parts.iter().for_each(|part| part.inbox.push(item()));
+    pub(crate) fn for_all_shards(&self, mut item: impl FnMut() -> ToShard) {
+        self.shards
+            .iter()
+            .for_each(|shard| shard.inbox.push(item()));
     }
 
     /// Sends each shard an item with a reply sender. The future waits until every shard has
     /// answered or ended.
-    pub(crate) fn ask_all_parts(
+    pub(crate) fn ask_all_shards(
         &self,
-        item: fn(oneshot::Sender<()>) -> ToPart,
+        item: fn(oneshot::Sender<()>) -> ToShard,
     ) -> impl Future<Output = ()> + use<> {
         let mut answers = Vec::new();
-        self.for_all_parts(|| {
+        self.for_all_shards(|| {
             let (port, answer) = oneshot::channel();
             answers.push(answer);
             item(port)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::info::ViewInfo;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::disks::{self, Disks, Effect, Folder};
 use crate::protocol::members::Status;
 use crate::protocol::types::Millis;
@@ -17,7 +17,7 @@ use crate::protocol::view::{Restored, View};
 
 use super::desk::{self, Desk};
 use super::inbox::Wake;
-use super::messages::{ToMembers, ToPart};
+use super::messages::{ToMembers, ToShard};
 use super::shared::Shared;
 
 /// The ractor actor that stands in for the membership on a solo node.
@@ -127,7 +127,7 @@ impl SoloActor {
             Some(folder) if folder.is_read.is_some() => return Err("its store cannot be read"),
             Some(_) | None => {}
         }
-        if s.complete == PARTS {
+        if s.complete == SHARDS {
             s.disks.on_synced();
         }
         loop {
@@ -143,7 +143,7 @@ impl SoloActor {
         desk::publish(shared, s.view.epoch, standings);
         if !s.disks.holds_answers() && shared.refuses.load(Ordering::Acquire) {
             serve(shared, &s.view);
-            shared.for_all_parts(|| ToPart::Leased);
+            shared.for_all_shards(|| ToShard::Leased);
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl SoloActor {
         s.disks.install(now, &self.shared.me(), &view, &mut effects);
         s.view = view;
         self.carry_out(s, effects);
-        self.shared.for_all_parts(|| ToPart::Install {
+        self.shared.for_all_shards(|| ToShard::Install {
             view: s.view.clone(),
             left: Vec::new(),
         });

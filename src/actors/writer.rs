@@ -26,7 +26,7 @@ use crate::disk::{
     Batch, Damage, Error, RESCUE, Refusal, Store, listed, old_stores, unused_stores,
 };
 use crate::log::{info, warn};
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
 use crate::protocol::engine::CutEnd;
 use crate::protocol::types::NodeName;
@@ -35,8 +35,8 @@ use crate::sync::lock;
 use super::cutting::{Job, Outcome};
 use super::inbox::Inbox;
 use super::journal::TARGET;
-use super::messages::{ToDisks, ToMembers, ToPart};
-use super::part::PartHandle;
+use super::messages::{ToDisks, ToMembers, ToShard};
+use super::part::ShardHandle;
 
 /// A command for the writer thread.
 pub(crate) enum Order {
@@ -96,7 +96,7 @@ impl Writer {
     pub(crate) fn start(
         node: NodeName,
         (store, note): (Store, Note),
-        parts: Vec<Arc<PartHandle>>,
+        shards: Vec<Arc<ShardHandle>>,
         members: Arc<Inbox<ToMembers>>,
     ) -> std::io::Result<Self> {
         let (orders, received) = channel();
@@ -112,7 +112,7 @@ impl Writer {
             logged: store.damage().to_vec(),
             store,
             note,
-            parts,
+            shards,
             members,
             gauges: Arc::clone(&gauges),
             last_cut: None,
@@ -192,7 +192,7 @@ struct Thread {
     store: Store,
     /// The latest manifest in the store.
     note: Note,
-    parts: Vec<Arc<PartHandle>>,
+    shards: Vec<Arc<ShardHandle>>,
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_cut: Option<Box<Cut>>,
@@ -303,10 +303,10 @@ impl Thread {
     fn copy(&mut self, cut: &Cut) -> Result<Option<Vec<CutEnd>>, Error> {
         let (back, jobs) = channel();
         let (cut, walk) = (Arc::new(cut.clone()), self.rewrite.map(|it| it.walk()));
-        for part in &self.parts {
+        for shard in &self.shards {
             let batch = self.spare.pop().unwrap_or_default();
-            let job = Job::new(part.index, Arc::clone(&cut), walk, batch, back.clone());
-            part.inbox.push(ToPart::Cut(Box::new(job)));
+            let job = Job::new(shard.index, Arc::clone(&cut), walk, batch, back.clone());
+            shard.inbox.push(ToShard::Cut(Box::new(job)));
         }
         drop(back);
         let (mut ends, mut result) = (Vec::new(), Ok(()));
@@ -321,12 +321,12 @@ impl Thread {
                 }
                 Outcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
-                    self.parts[job.part].inbox.push(ToPart::Cut(job));
+                    self.shards[job.shard].inbox.push(ToShard::Cut(job));
                 }
                 Outcome::Unfinished | Outcome::Void => {}
             }
         }
-        result.map(|()| (ends.len() == PARTS && !self.lacks_records).then_some(ends))
+        result.map(|()| (ends.len() == SHARDS && !self.lacks_records).then_some(ends))
     }
 
     fn write_unwritten(&mut self) -> Result<(), Error> {

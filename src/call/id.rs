@@ -29,10 +29,10 @@ pub struct CallId(RequestId);
 
 impl CallId {
     /// Clients may choose pieces of an id, so the hash must be collision-resistant.
-    fn of(kind: u8, parts: &[&[u8]]) -> Self {
+    fn of(kind: u8, pieces: &[&[u8]]) -> Self {
         let mut hasher = Context::new(&SHA256);
         hasher.update(&[kind]);
-        parts.iter().for_each(|part| hasher.update(part));
+        pieces.iter().for_each(|piece| hasher.update(piece));
         let hash = hasher.finish();
         let (id, _) = hash.as_ref().split_first_chunk().expect("it has 32 bytes");
         Self(RequestId::from(*id))

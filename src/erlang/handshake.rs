@@ -126,8 +126,8 @@ pub(super) fn creation() -> u32 {
 }
 
 /// Sends a length-prefixed packet, for the handshake or for epmd.
-pub(super) async fn send(stream: &mut TcpStream, parts: &[&[u8]]) -> io::Result<()> {
-    stream.write_all(&sized(&parts.concat())).await
+pub(super) async fn send(stream: &mut TcpStream, pieces: &[&[u8]]) -> io::Result<()> {
+    stream.write_all(&sized(&pieces.concat())).await
 }
 
 /// Prefixes the bytes with their length in two bytes.

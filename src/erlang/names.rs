@@ -81,12 +81,12 @@ impl Names {
     pub(super) fn request(&self, NameId(at): NameId, request: Term) -> (Option<String>, Work) {
         let (name, named) = &self.list[at];
         let Named::Type(server) = named else {
-            let mut parts = match request {
-                Term::Tuple(parts) if !parts.is_empty() => parts,
+            let mut elements = match request {
+                Term::Tuple(elements) if !elements.is_empty() => elements,
                 function => vec![function],
             };
-            let function = parts.remove(0);
-            let work = self.apply(Term::atom(name), function, parts);
+            let function = elements.remove(0);
+            let work = self.apply(Term::atom(name), function, elements);
             return (None, work.map(|end| end.map_err(Failed::into_exit)).boxed());
         };
         match address(name, request) {
@@ -171,9 +171,9 @@ impl Failed {
 /// Parses `{Key, Call}` or `{Key, Call, Id}`.
 fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), Exception> {
     match request {
-        Term::Tuple(mut parts) if matches!(parts.len(), 2 | 3) => {
-            let id = parts.split_off(2).first().and_then(Term::id);
-            Ok((parts[0].key()?, id, parts.remove(1)))
+        Term::Tuple(mut elements) if matches!(elements.len(), 2 | 3) => {
+            let id = elements.split_off(2).first().and_then(Term::id);
+            Ok((elements[0].key()?, id, elements.remove(1)))
         }
         other => Err(Exception::bad_call(format_args!(
             "'{name}' takes {{Key, Call}} or {{Key, Call, Id}}, not {}",

@@ -113,9 +113,9 @@ pub(super) async fn ask<W: AsyncWrite + Unpin>(
     let lost = || AskError::Lost(name.clone());
     sent.await.map_err(|_| lost())?;
     let mut has_begun = false;
-    while let Ok(Ok(Some(part))) = timeout(SILENCE_MAX, channel.receive(PLAIN_MAX)).await {
-        has_begun |= !part.is_empty();
-        let Ok(Ok(())) = timeout(PEER_MAX, to.write_all(&part)).await else {
+    while let Ok(Ok(Some(chunk))) = timeout(SILENCE_MAX, channel.receive(PLAIN_MAX)).await {
+        has_begun |= !chunk.is_empty();
+        let Ok(Ok(())) = timeout(PEER_MAX, to.write_all(&chunk)).await else {
             return Ok(()); // nobody reads the response any more
         };
     }
@@ -228,8 +228,8 @@ async fn receive_question(channel: &mut Channel<TcpStream>) -> io::Result<Vec<u8
     let mut question = Vec::new();
     loop {
         match channel.receive(PLAIN_MAX).await? {
-            Some(part) if part.is_empty() => return Ok(question),
-            Some(part) if question.len() + part.len() <= QUESTION_MAX => question.extend(part),
+            Some(chunk) if chunk.is_empty() => return Ok(question),
+            Some(chunk) if question.len() + chunk.len() <= QUESTION_MAX => question.extend(chunk),
             Some(_) | None => return Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -237,8 +237,8 @@ async fn receive_question(channel: &mut Channel<TcpStream>) -> io::Result<Vec<u8
 
 /// Sends bytes in as many records as they need.
 async fn send(channel: &mut Channel<TcpStream>, bytes: &[u8]) -> io::Result<()> {
-    for part in bytes.chunks(PLAIN_MAX) {
-        timeout(PEER_MAX, channel.send(part)).await??;
+    for chunk in bytes.chunks(PLAIN_MAX) {
+        timeout(PEER_MAX, channel.send(chunk)).await??;
     }
     Ok(())
 }

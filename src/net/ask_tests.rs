@@ -144,7 +144,7 @@ async fn treat(listener: &TcpListener, us: &handshake::Face, how: Treats) -> Res
     while channel
         .receive(PLAIN_MAX)
         .await?
-        .is_some_and(|part| !part.is_empty())
+        .is_some_and(|chunk| !chunk.is_empty())
     {}
     match how {
         Treats::Unknown | Treats::Refuses | Treats::Dies => {}

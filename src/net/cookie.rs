@@ -324,9 +324,9 @@ fn key(secret: &[u8]) -> hmac::Key {
 
 /// Builds the input of an HMAC. Each piece has a length prefix, so that different lists of pieces
 /// never give the same bytes.
-fn joined(parts: &[&[u8]]) -> Vec<u8> {
-    let with_length = |part: &&[u8]| [&(part.len() as u64).to_be_bytes(), *part].concat();
-    parts.iter().flat_map(with_length).collect()
+fn joined(pieces: &[&[u8]]) -> Vec<u8> {
+    let with_length = |piece: &&[u8]| [&(piece.len() as u64).to_be_bytes(), *piece].concat();
+    pieces.iter().flat_map(with_length).collect()
 }
 
 fn failed(path: impl Into<PathBuf>, reason: impl Into<String>) -> StartError {

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_gave_its_frame_up_does_not_wait_for_it() {
+    fn a_shard_that_gave_its_frame_up_does_not_wait_for_it() {
         let mut groups = in_flight(&[1]);
         assert!(groups.may_ask(1));
     }

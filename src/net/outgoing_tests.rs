@@ -205,7 +205,7 @@ async fn who_is_expected_and_does_not_come_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn what_was_held_leaves_even_if_an_expected_part_never_comes() {
+async fn what_was_held_leaves_even_if_an_expected_shard_never_comes() {
     let (out, mut theirs, _read) = connected().await;
     gets_ready(&out).await;
     // The writer task is idle now.

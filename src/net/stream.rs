@@ -40,7 +40,7 @@ struct Open {
 
 #[derive(Debug)]
 enum Arrived {
-    TakesPart,
+    Joined,
     /// An empty vector marks the end of the stream.
     Bytes(Vec<u8>),
 }
@@ -64,7 +64,7 @@ impl Inlet {
                 return credit.add_permits(room.min(u32::from_be_bytes(bytes) as usize));
             }
             (Form::Credit, Err(_)) => return,
-            (Form::Whole(_), _) => Arrived::TakesPart,
+            (Form::Whole(_), _) => Arrived::Joined,
             (Form::Piece | Form::Last(_), _) => Arrived::Bytes(body.to_vec()),
         };
         // This fails if nobody reads the stream any more.

@@ -132,7 +132,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             })
         }
         AlarmKind::TooMuchWaits => {
-            let is_crowded = shared.parts.iter().any(|part| part.load.is_half_full());
+            let is_crowded = shared.shards.iter().any(|shard| shard.load.is_half_full());
             is_crowded.then(|| {
                 "the queues of this node are more than half full, and when they are full calls are refused; look for a slow actor or node, or reduce the load".to_owned()
             })

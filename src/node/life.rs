@@ -31,7 +31,7 @@ use super::alarms;
 use super::platform::Platform;
 use crate::actors::contain;
 use crate::actors::inbox::Wake;
-use crate::actors::messages::{ToMembers, ToPart};
+use crate::actors::messages::{ToMembers, ToShard};
 use crate::actors::shared::Shared;
 use crate::door::Door;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
@@ -251,7 +251,7 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !timeout(suspicion, answered).await.unwrap_or(false) {
         return Err(Failure::NotHandedOver);
     }
-    let quiet = shared.ask_all_parts(ToPart::Quiesce);
+    let quiet = shared.ask_all_shards(ToShard::Quiesce);
     if timeout(QUIET_MAX, quiet).await.is_err() {
         warn!(node = %shared.name, "some requests were still open after {QUIET_MAX:?}");
     }
@@ -283,7 +283,7 @@ async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
 /// Stops everything that runs for the node. Another node can start in this process afterwards.
 async fn end_actors(shared: Arc<Shared>, root: ActorCell) {
     end_tree(&root, END_MAX / 2).await;
-    shared.parts.iter().for_each(|part| part.close());
+    shared.shards.iter().for_each(|shard| shard.close());
     contain::all_dropped().await;
 }
 

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use crate::actors::shared::Shared;
 use crate::error::CallError;
 use crate::gen_server::GenServer;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{Key, Kind};
 
@@ -136,19 +136,19 @@ impl Names {
             return stream::iter([Err(CallError::Key(reason))]).boxed();
         }
         let (shared, kind) = (Arc::clone(&self.shared), self.kind);
-        let ranges = stream::try_unfold((0, 0, false), move |(part, from, is_incomplete)| {
+        let ranges = stream::try_unfold((0, 0, false), move |(shard, from, is_incomplete)| {
             let (shared, selection) = (Arc::clone(&shared), selection.clone());
             async move {
-                if part == PARTS {
+                if shard == SHARDS {
                     return if is_incomplete {
                         Err(shared.unavailable())
                     } else {
                         Ok(None)
                     };
                 }
-                let page = shared.keys(part, kind, from, selection).await?;
-                let (part, from) = next_range(part, page.to);
-                let next = (part, from, is_incomplete || page.is_incomplete);
+                let page = shared.keys(shard, kind, from, selection).await?;
+                let (shard, from) = next_range(shard, page.to);
+                let next = (shard, from, is_incomplete || page.is_incomplete);
                 Ok(Some((page, next)))
             }
         });
@@ -165,11 +165,11 @@ impl fmt::Debug for Names {
 }
 
 /// The shard and the lowest hash of the range after the one that ends before `to`. After the last
-/// range, the shard is [`PARTS`].
-pub(super) fn next_range(part: usize, to: u64) -> (usize, u64) {
+/// range, the shard is [`SHARDS`].
+pub(super) fn next_range(shard: usize, to: u64) -> (usize, u64) {
     match to {
-        u64::MAX => (part + 1, 0),
-        to => (part, to),
+        u64::MAX => (shard + 1, 0),
+        to => (shard, to),
     }
 }
 

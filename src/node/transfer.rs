@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::actors::messages::ToPart;
-use crate::actors::part::part_of;
+use crate::actors::messages::ToShard;
+use crate::actors::part::shard_of;
 use crate::actors::writer::Writer;
 use crate::call;
 use crate::error::CallError;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::types::{Key, KeyRef, Kind};
 use crate::transfer::{
@@ -39,13 +39,13 @@ impl Node {
     }
 
     async fn export(&self, cursor: Option<Cursor>) -> Result<Reply, String> {
-        let (part, from) = cursor.map_or((0, 0), |it| (it.part as usize, it.from));
-        if part >= PARTS || from == u64::MAX {
+        let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
+        if shard >= SHARDS || from == u64::MAX {
             return Err("this export has ended already".to_owned());
         }
         let page = match self
             .shared
-            .keys(part, Kind(0), from, Selection::backups())
+            .keys(shard, Kind(0), from, Selection::backups())
             .await
         {
             Ok(page) => page,
@@ -79,10 +79,10 @@ impl Node {
         let names = names.chain(remembered.iter().map(|name| name.as_str()));
         let types = names.map(|name| (Kind::of(name), name)).collect();
         let servers = backups.iter().map(|backup| saved(backup, &types));
-        let (part, from) = next_range(part, page.to);
-        let next = (part < PARTS).then_some(Cursor {
+        let (shard, from) = next_range(shard, page.to);
+        let next = (shard < SHARDS).then_some(Cursor {
             cluster,
-            part: part as u32,
+            shard: shard as u32,
             from,
         });
         Ok(Reply::Exported {
@@ -110,9 +110,9 @@ impl Node {
             Ok(existed) => {
                 // The import has activated the actor. Passivate it, because a million active actors
                 // would fill this node's memory.
-                self.shared.parts[part_of(key)]
+                self.shared.shards[shard_of(key)]
                     .inbox
-                    .push(ToPart::Rest(key.to_key()));
+                    .push(ToShard::Rest(key.to_key()));
                 if existed {
                     Imported::Existed
                 } else {

@@ -45,9 +45,13 @@ impl Node {
             at_rest: holdings.loose as u64,
             kept: holdings.kept as u64,
             copies_missing: holdings.unsettled as u64,
-            waiting_calls: shared.parts.iter().map(|it| it.load.clients() as u64).sum(),
+            waiting_calls: shared
+                .shards
+                .iter()
+                .map(|it| it.load.clients() as u64)
+                .sum(),
             waiting_bytes: self.waiting_bytes() as u64,
-            crashes: shared.parts[0].this_node.throttles.crashes.total(),
+            crashes: shared.shards[0].this_node.throttles.crashes.total(),
             disk_behind_ms: behind.map(clock::ms_of),
             disk_bytes,
             calls: tally.meters.get().map(Meters::counts).unwrap_or_default(),
@@ -109,12 +113,16 @@ impl Node {
 
     /// Sums the record counts of all shards.
     pub(super) fn holdings(&self) -> Holdings {
-        let parts = self.shared.parts.iter().map(|part| *lock(&part.holdings));
-        parts.fold(Holdings::default(), |all, part| Holdings {
-            owned: all.owned + part.owned,
-            kept: all.kept + part.kept,
-            loose: all.loose + part.loose,
-            unsettled: all.unsettled + part.unsettled,
+        let shards = self
+            .shared
+            .shards
+            .iter()
+            .map(|shard| *lock(&shard.holdings));
+        shards.fold(Holdings::default(), |all, shard| Holdings {
+            owned: all.owned + shard.owned,
+            kept: all.kept + shard.kept,
+            loose: all.loose + shard.loose,
+            unsettled: all.unsettled + shard.unsettled,
         })
     }
 }

@@ -216,7 +216,7 @@ impl Agreement {
 
     /// Starts a proposal under a new ballot, replacing any earlier proposal of this node.
     pub fn propose(&mut self, wish: View, effects: &mut Vec<Effect>) {
-        if !self.has_part(&self.me) {
+        if !self.is_acceptor(&self.me) {
             return;
         }
         self.round += 1;
@@ -284,7 +284,7 @@ impl Agreement {
         may_evict: impl Fn(&[NodeId]) -> bool,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.has_part(from) || !self.has_part(&self.me) {
+        if !self.is_acceptor(from) || !self.is_acceptor(&self.me) {
             return;
         }
         match msg {
@@ -298,7 +298,7 @@ impl Agreement {
     }
 
     /// Only members propose, vote and count votes.
-    fn has_part(&self, id: &NodeId) -> bool {
+    fn is_acceptor(&self, id: &NodeId) -> bool {
         self.acceptors.contains(id) || self.planted.has(Defect::Outsider)
     }
 

@@ -46,10 +46,12 @@ impl Blob {
     });
 
     /// A subslice of these bytes, which shares their memory if possible.
-    pub(crate) fn slice(&self, part: &[u8]) -> Self {
+    pub(crate) fn slice(&self, piece: &[u8]) -> Self {
         match &self.0 {
-            Repr::Long(bytes) if part.len() > SHORT_MAX => Self(Repr::Long(bytes.slice_ref(part))),
-            Repr::Long(_) | Repr::Short { .. } => part.into(),
+            Repr::Long(bytes) if piece.len() > SHORT_MAX => {
+                Self(Repr::Long(bytes.slice_ref(piece)))
+            }
+            Repr::Long(_) | Repr::Short { .. } => piece.into(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The replication engine of a [`Part`](super::part::Part): primary-backup replication of the
+//! The replication engine of a [`Shard`](super::part::Shard): primary-backup replication of the
 //! actors that the shard owns, the records that it keeps, and its share of the directory.
 //!
 //! ```text

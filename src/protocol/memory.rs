@@ -22,7 +22,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::PARTS;
+use super::SHARDS;
 use super::engine::Room;
 use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
@@ -318,7 +318,7 @@ impl Ledger {
             those.map(|(id, _)| id.clone()).collect()
         };
         // Half, since a copy also occupies a buffer.
-        let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / PARTS;
+        let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / SHARDS;
         Room {
             short: those(|_, usage| usage.is_short()),
             full: those(|account, _| account.is_full),

@@ -1,6 +1,6 @@
 //! The protocol, pure and deterministic: inputs in, effects out. It has no clock, no randomness and no I/O.
 //!
-//! A node drives two types. [`members::Members`], one per node, agrees on views and holds the lease. [`part::Part`], [`PARTS`] per
+//! A node drives two types. [`members::Members`], one per node, agrees on views and holds the lease. [`part::Shard`], [`SHARDS`] per
 //! node, has the servers and records of one part of the key space. The same two types are model-checked, simulated and run.
 //!
 //! Messages may get lost, arrive twice and overtake each other; only their sender is proven. (A connection keeps messages in order,
@@ -234,4 +234,4 @@ pub mod view;
 
 /// The number of independent parts of the key space. Each part has its own owners, records, barrier and stream of messages,
 /// so that a node works on several parts at once. The number belongs to the wire protocol: it is the same on every node.
-pub const PARTS: usize = 4;
+pub const SHARDS: usize = 4;

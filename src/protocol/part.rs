@@ -69,7 +69,7 @@ pub use watchers::ASKED_AGAIN_MS;
 
 /// One shard of the key space on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Part {
+pub struct Shard {
     me: NodeId,
     settings: Settings,
     engine: Engine,
@@ -87,7 +87,7 @@ pub struct Part {
     stock: Option<Box<Stock>>,
 }
 
-impl Part {
+impl Shard {
     /// Creates a shard without actors. The barrier of `view` counts as complete.
     pub fn new(me: NodeId, view: View, settings: Settings) -> Self {
         Self {
@@ -504,7 +504,7 @@ impl Part {
 }
 
 /// Functions that only models and simulations need.
-impl Part {
+impl Shard {
     /// The peers for which a frame is ready.
     pub fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
         self.out.exchange.ready_peers()

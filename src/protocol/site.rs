@@ -58,8 +58,8 @@ impl Site {
 /// see `placement.rs`. So it survives the loss of up to `backups` whole machines or whole zones, as
 /// long as one remains.
 pub fn stands(backups: usize, gone: &[Site], all: &[Site]) -> bool {
-    let stands = |part: fn(&Site) -> Site| {
-        let count = |sites: &[Site]| sites.iter().map(part).collect::<BTreeSet<_>>().len();
+    let stands = |domain: fn(&Site) -> Site| {
+        let count = |sites: &[Site]| sites.iter().map(domain).collect::<BTreeSet<_>>().len();
         count(gone) <= backups && count(gone) < count(all)
     };
     let zone = |site: &Site| Site {

@@ -39,7 +39,7 @@ fn whole(read: Read<'_>) -> Msg {
 }
 
 fn messages() -> Vec<Msg> {
-    let named = samples::of_parts().into_iter();
+    let named = samples::of_shards().into_iter();
     named.map(|(_, msg)| msg).collect()
 }
 

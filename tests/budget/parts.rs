@@ -7,7 +7,7 @@ use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{Answer, Msg, Ran};
 use statekeeper::protocol::growing;
 use statekeeper::protocol::part::{
-    Arrived, Effect, Input, Leased, OpenLinks, Part, Settings, requests,
+    Arrived, Effect, Input, Leased, OpenLinks, Settings, Shard, requests,
 };
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
 use statekeeper::protocol::view::View;
@@ -22,7 +22,7 @@ const IN_FLIGHT: u64 = 64;
 /// The owner's shard and the keeper's.
 struct Pair {
     ids: [NodeId; 2],
-    parts: [Part; 2],
+    shards: [Shard; 2],
     lease: Leased,
     points: u64,
     answered: u64,
@@ -43,9 +43,9 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
         terms: Default::default(),
         later: Default::default(),
     };
-    let part = |id: &NodeId| Part::new(id.clone(), view.clone(), Settings::default());
+    let shard = |id: &NodeId| Shard::new(id.clone(), view.clone(), Settings::default());
     let mut pair = Pair {
-        parts: ids.each_ref().map(part),
+        shards: ids.each_ref().map(shard),
         ids,
         lease: Leased::of(&view, true),
         points: 0,
@@ -62,7 +62,7 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
             request: requests::plain(Blob::from(&[0, 2])),
             is_inside: false,
         };
-        pair.parts[0].handle(pair.lease, input);
+        pair.shards[0].handle(pair.lease, input);
         pair.carry_out(0)?;
         if token % IN_FLIGHT == IN_FLIGHT - 1 {
             pair.deliver()?;
@@ -84,7 +84,7 @@ impl Pair {
     /// Sends one frame. Returns false if there is none.
     fn send(&mut self, from: usize, to: usize) -> Res<bool> {
         let mut messages: Vec<Msg> = Vec::new();
-        let Some((_, head)) = self.parts[from].next_frame(&mut OpenLinks, &mut messages) else {
+        let Some((_, head)) = self.shards[from].next_frame(&mut OpenLinks, &mut messages) else {
             return Ok(false);
         };
         let mut bytes = Vec::new();
@@ -99,13 +99,13 @@ impl Pair {
             head,
             messages: messages.iter().map(|msg| Ok(msg.into())),
         };
-        self.parts[to].take_in::<Infallible>(self.lease, frame)?;
+        self.shards[to].take_in::<Infallible>(self.lease, frame)?;
         self.carry_out(to)?;
         Ok(true)
     }
 
     fn carry_out(&mut self, at: usize) -> Res<()> {
-        while let Some(effect) = self.parts[at].next_effect() {
+        while let Some(effect) = self.shards[at].next_effect() {
             match effect {
                 Effect::Start { .. } => {}
                 Effect::Run { key, gen_, .. } => {
@@ -116,7 +116,7 @@ impl Pair {
                         reply: Blob::from(&[1]),
                         data: Some(Blob::from(&state.to_le_bytes())),
                     };
-                    self.parts[at].handle(
+                    self.shards[at].handle(
                         self.lease,
                         Input::Ran {
                             key,

@@ -184,10 +184,10 @@ impl Fault {
                 pause(dice, (0, 2_000));
             }
             Self::Shatter => {
-                let parts: Vec<Vec<String>> =
+                let groups: Vec<Vec<String>> =
                     names.chunks(names.len() / 2).map(<[_]>::to_vec).collect();
-                fleet.note(format!("{parts:?}"));
-                fleet.split(&parts);
+                fleet.note(format!("{groups:?}"));
+                fleet.split(&groups);
                 pause(dice, LONG_MS);
             }
             Self::Leave => {

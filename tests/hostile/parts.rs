@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran, Request};
 use statekeeper::protocol::part::{
-    Arrived, Copies, Deadline, Effect, Head, Input, Leased, OpenLinks, Part, Settings, Taken,
+    Arrived, Copies, Deadline, Effect, Head, Input, Leased, OpenLinks, Settings, Shard, Taken,
 };
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, RequestId};
 use statekeeper::protocol::view::View;
@@ -57,7 +57,7 @@ pub(crate) struct Attack {
 
 struct Node {
     id: NodeId,
-    part: Part,
+    shard: Shard,
     leased: bool,
     /// The mailbox of each actor, oldest request first. An actor that is down has none.
     servers: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
@@ -91,14 +91,14 @@ fn member(id: &NodeId) -> Member {
     }
 }
 
-fn part(me: &NodeId, view: View) -> Part {
+fn shard(me: &NodeId, view: View) -> Shard {
     let settings = Settings {
         index: me.incarnation as u16,
         waiting_max: PENDING_MAX,
         bytes_max: BYTES_MAX,
         ..Settings::default()
     };
-    Part::new(me.clone(), view, settings)
+    Shard::new(me.clone(), view, settings)
 }
 
 impl World {
@@ -114,7 +114,7 @@ impl World {
         };
         let node = |n: usize| Node {
             id: id(n, 1),
-            part: part(&id(n, 1), first.clone()),
+            shard: shard(&id(n, 1), first.clone()),
             leased: true,
             servers: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -152,7 +152,7 @@ impl World {
             89..91 => self.crash(n),
             91 => {
                 let key = self.key();
-                if let Some(gen_) = self.nodes[n].part.engine().owns(&key) {
+                if let Some(gen_) = self.nodes[n].shard.engine().owns(&key) {
                     if self.dice.percent(50) {
                         let to = self.nodes[(n + 1) % 3].id.clone();
                         self.step(
@@ -202,7 +202,7 @@ impl World {
         let msg = self.dice.pick(&heard.messages)?;
         let msg = mutate::message(&mut self.dice, &msg, &self.keys, &nodes)?;
         let to = self.dice.between(0, 3) as usize;
-        let now = self.nodes[to].part.engine().epoch().0;
+        let now = self.nodes[to].shard.engine().epoch().0;
         let epoch = match self.dice.between(0, 4) {
             0 => mutate::number(&mut self.dice, now),
             1 => heard.head.epoch.0,
@@ -309,7 +309,7 @@ impl World {
             messages: packet.messages.iter().map(|msg| Ok(msg.into())),
         };
         let lease = self.lease(n);
-        let Ok(()) = self.nodes[n].part.take_in::<Infallible>(lease, frame);
+        let Ok(()) = self.nodes[n].shard.take_in::<Infallible>(lease, frame);
         self.follow_up(n, packet);
     }
 
@@ -389,7 +389,7 @@ impl World {
                 let me = id(n, lost.incarnation + 1);
                 let alone = View::alone(ClusterId(1_000 + lost.incarnation), member(&me));
                 let node = Node {
-                    part: part(&me, alone),
+                    shard: shard(&me, alone),
                     id: me,
                     leased: true,
                     servers: BTreeMap::new(),
@@ -407,42 +407,42 @@ impl World {
             .iter()
             .filter(|node| self.view.contains(&node.id))
             .all(|node| {
-                node.part.engine().epoch() == self.view.epoch && node.part.engine().is_complete()
+                node.shard.engine().epoch() == self.view.epoch && node.shard.engine().is_complete()
             })
     }
 
     fn install(&mut self, n: usize) {
         let (view, left) = (self.view.clone(), Vec::new());
-        if *self.nodes[n].part.engine().view() != view {
+        if *self.nodes[n].shard.engine().view() != view {
             self.step(n, Input::Install { view, left });
         }
     }
 
     fn lease(&self, n: usize) -> Leased {
-        Leased::of(self.nodes[n].part.engine().view(), self.nodes[n].leased)
+        Leased::of(self.nodes[n].shard.engine().view(), self.nodes[n].leased)
     }
 
     fn step(&mut self, n: usize, input: Input) {
         let lease = self.lease(n);
-        self.nodes[n].part.handle(lease, input.clone());
+        self.nodes[n].shard.handle(lease, input.clone());
         self.follow_up(n, &input);
     }
 
     /// Carries out a shard's effects after a step. Whatever the `cause`, the shard must not panic,
     /// fail its audit, or exceed its limits.
     fn follow_up(&mut self, n: usize, cause: &dyn Debug) {
-        let Node { id, part, .. } = &mut self.nodes[n];
-        if let Err(wrong) = part.engine().audit() {
+        let Node { id, shard, .. } = &mut self.nodes[n];
+        if let Err(wrong) = shard.engine().audit() {
             panic!("wrong: {wrong}, after {cause:?}");
         }
-        let effects: Vec<Effect> = std::iter::from_fn(|| part.next_effect()).collect();
+        let effects: Vec<Effect> = std::iter::from_fn(|| shard.next_effect()).collect();
         let (mut messages, mut packets, mut count) = (Vec::new(), Vec::new(), effects.len());
-        while let Some((to, head)) = part.next_frame(&mut OpenLinks, &mut messages) {
+        while let Some((to, head)) = shard.next_frame(&mut OpenLinks, &mut messages) {
             count += messages.len();
             packets.push(Packet {
                 from: id.clone(),
                 to: to.clone(),
-                cluster: part.engine().view().cluster,
+                cluster: shard.engine().view().cluster,
                 head,
                 messages: std::mem::take(&mut messages),
             });
@@ -454,7 +454,7 @@ impl World {
             _ => None,
         });
         effects.into_iter().for_each(|it| self.effect(n, it));
-        let heal = (self.nodes[n].part.next_deadline() == Deadline::Now).then_some(Input::Heal);
+        let heal = (self.nodes[n].shard.next_deadline() == Deadline::Now).then_some(Input::Heal);
         calm.into_iter().chain(heal).for_each(|it| self.step(n, it));
     }
 
@@ -547,7 +547,7 @@ impl World {
     /// Checks that no request is pending and no bytes are held.
     pub(crate) fn is_released(&self) -> Result<(), String> {
         for node in &self.nodes {
-            let held = node.part.engine().held_bytes();
+            let held = node.shard.engine().held_bytes();
             if held > 0 || !node.open.is_empty() {
                 return Err(format!("{held} bytes for {:?}", node.open));
             }

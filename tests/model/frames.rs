@@ -128,13 +128,13 @@ impl Node {
             head,
             messages: read,
         };
-        let Ok(()) = self.part.take_in(lease, frame);
+        let Ok(()) = self.shard.take_in(lease, frame);
     }
 
     /// The next frame to one of these peers, and its receiver.
     fn next_frame(&mut self, peers: Set) -> Option<(u8, Frame)> {
         let mut page = Page::default();
-        let (to, head) = self.part.next_frame(&mut RoomFor(peers), &mut page)?;
+        let (to, head) = self.shard.next_frame(&mut RoomFor(peers), &mut page)?;
         let frame = Frame {
             number: head.number as u8,
             taken: head.taken.as_ref().map(Receipt::of),
@@ -145,7 +145,7 @@ impl Node {
 
     /// Whether a frame to that peer is in flight.
     pub(super) fn may_give_up(&self, to: u8) -> bool {
-        self.part.clone().give_up_frame(&id(to))
+        self.shard.clone().give_up_frame(&id(to))
     }
 }
 
@@ -159,7 +159,7 @@ impl Cfg {
                 sent.push((to, Content::Frame(frame)));
             }
         } else {
-            for (to, copy) in loose::take_out(&mut node.part, &mut RoomFor(peers)) {
+            for (to, copy) in loose::take_out(&mut node.shard, &mut RoomFor(peers)) {
                 sent.extend(Content::of(&copy).map(|content| (index(&to), content)));
             }
         }
@@ -175,7 +175,7 @@ impl Cfg {
 
     /// A node gives up the frame in flight to a peer.
     pub(super) fn give_up(&self, w: &mut World, from: u8, to: u8) {
-        w.change(from, |node| _ = node.part.give_up_frame(&id(to)));
+        w.change(from, |node| _ = node.shard.give_up_frame(&id(to)));
         if !self.slow_puts {
             self.put(w, from, bit(to));
         }

@@ -6,22 +6,22 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::engine::Msg;
-use statekeeper::protocol::part::{Arrived, Head, Leased, Links, Part, Read};
+use statekeeper::protocol::part::{Arrived, Head, Leased, Links, Read, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 
 /// Takes all frames for which the links have room. Returns their messages, each with its receiver.
-pub fn take_out(part: &mut Part, links: &mut impl Links) -> Vec<(NodeId, Msg)> {
+pub fn take_out(shard: &mut Shard, links: &mut impl Links) -> Vec<(NodeId, Msg)> {
     let (mut all, mut frame) = (Vec::new(), Vec::<Msg>::new());
-    while let Some((to, _)) = part.next_frame(links, &mut frame) {
+    while let Some((to, _)) = shard.next_frame(links, &mut frame) {
         all.extend(frame.drain(..).map(|msg| (to.clone(), msg)));
     }
-    part.forget_frames();
+    shard.forget_frames();
     all
 }
 
 /// Delivers one message to the shard.
 pub fn take_in(
-    part: &mut Part,
+    shard: &mut Shard,
     lease: Leased,
     from: &NodeId,
     cluster: ClusterId,
@@ -34,7 +34,7 @@ pub fn take_in(
         taken: None,
     };
     let messages = [Ok::<_, Infallible>(Read::Other(msg))];
-    let Ok(()) = part.take_in(
+    let Ok(()) = shard.take_in(
         lease,
         Arrived {
             from,

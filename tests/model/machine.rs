@@ -218,16 +218,16 @@ impl Cfg {
             _ => Leased::of(node.engine().view(), is_leased),
         };
         match event {
-            Event::Input(input) => node.part.handle(lease, input),
+            Event::Input(input) => node.shard.handle(lease, input),
             Event::Call { op, again, hint } => {
-                node.part.set_hint(&KEY, hint.map(id).as_ref());
+                node.shard.set_hint(&KEY, hint.map(id).as_ref());
                 let call = Input::Call {
                     token: op.into(),
                     key: KEY.clone(),
                     request: request(op, again),
                     is_inside: false,
                 };
-                node.part.handle(lease, call);
+                node.shard.handle(lease, call);
             }
             Event::Run(given) => {
                 if let Some(outcome) = self.run(w, n, given) {
@@ -236,7 +236,7 @@ impl Cfg {
             }
             Event::Message { from, epoch, msg } => {
                 let epoch = Epoch(epoch.into());
-                loose::take_in(&mut node.part, lease, &id(from), MAIN, epoch, msg);
+                loose::take_in(&mut node.shard, lease, &id(from), MAIN, epoch, msg);
             }
             Event::Frame { from, epoch, frame } => node.take_in(lease, from, epoch, frame),
         }
@@ -245,20 +245,20 @@ impl Cfg {
     /// Drains the effects and messages of a shard. `relays`: the shard only relays the answer of an
     /// owner.
     fn carry_out(&self, w: &mut World, n: u8, relays: bool, events: &mut VecDeque<(u8, Event)>) {
-        let Some(Node { part, .. }) = w.node_mut(n) else {
+        let Some(Node { shard, .. }) = w.node_mut(n) else {
             return;
         };
-        let effects: Vec<Effect> = from_fn(|| part.next_effect()).collect();
+        let effects: Vec<Effect> = from_fn(|| shard.next_effect()).collect();
         let messages = match self.framed || self.slow_puts {
-            true => from_fn(|| part.next_message()).collect(),
-            false => loose::take_out(part, &mut OpenLinks),
+            true => from_fn(|| shard.next_message()).collect(),
+            false => loose::take_out(shard, &mut OpenLinks),
         };
-        if part.next_deadline() == Deadline::Now {
+        if shard.next_deadline() == Deadline::Now {
             events.push_back((n, Event::Input(Input::Heal)));
         }
         match (self.framed, self.slow_puts) {
             (true, false) => self.put(w, n, Set::MAX),
-            (false, true) => part.forget_frames(),
+            (false, true) => shard.forget_frames(),
             (true, true) | (false, false) => {}
         }
         for (to, msg) in messages {

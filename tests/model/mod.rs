@@ -1,4 +1,4 @@
-//! A model check of the data protocol as it ships: the nodes are real `Part`s, and everything
+//! A model check of the data protocol as it ships: the nodes are real `Shard`s, and everything
 //! around them is abstract.
 //!
 //! ```text

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Engine, Msg};
-use statekeeper::protocol::part::{Input, Part, Settings};
+use statekeeper::protocol::part::{Input, Settings, Shard};
 use statekeeper::protocol::types::ClusterId;
 use statekeeper::protocol::view::View;
 
@@ -206,7 +206,7 @@ pub struct Given {
 /// A live node: the real shard, and the state of its driver.
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub part: Part,
+    pub shard: Shard,
     /// The requests that were passed to the actor.
     pub running: VecDeque<Given>,
     /// Whether it changed since its hash was computed.
@@ -215,9 +215,9 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(part: Part) -> Arc<Self> {
+    fn new(shard: Shard) -> Arc<Self> {
         let mut node = Self {
-            part,
+            shard,
             running: VecDeque::new(),
             dirty: true,
             hash: 0,
@@ -228,9 +228,9 @@ impl Node {
 
     /// Computes the identity of the node's state.
     pub(super) fn seal(&mut self) {
-        self.part.forget_history(&KEY);
+        self.shard.forget_history(&KEY);
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
-        self.part.hash(&mut hasher);
+        self.shard.hash(&mut hasher);
         self.running.hash(&mut hasher);
         self.hash = hasher.finish();
         self.dirty = false;
@@ -238,11 +238,11 @@ impl Node {
 
     /// The peers for which frames are queued until the connection has room.
     pub fn due(&self) -> Set {
-        self.part.ready_peers().map(|peer| bit(index(peer))).sum()
+        self.shard.ready_peers().map(|peer| bit(index(peer))).sum()
     }
 
     pub fn engine(&self) -> &Engine {
-        self.part.engine()
+        self.shard.engine()
     }
 
     /// The installed epoch of the main cluster; 0 for a joiner that was not admitted yet.
@@ -460,7 +460,7 @@ impl Cfg {
                 planted: self.planted,
                 ..Settings::default()
             };
-            Node::new(Part::new(member.id, view, settings))
+            Node::new(Shard::new(member.id, view, settings))
         };
         let mut w = World {
             views,

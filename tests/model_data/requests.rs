@@ -119,7 +119,7 @@ fn copies_in_frames() {
 }
 
 #[test]
-fn requests_that_go_past_the_part() {
+fn requests_that_go_past_the_shard() {
     holds(
         &Cfg {
             direct: true,

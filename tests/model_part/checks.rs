@@ -119,7 +119,7 @@ fn cases() -> Vec<Property<Cfg>> {
         }),
         sometimes(RINGS_AS_SUSPECT, |_, w| {
             any_active(w, |node| {
-                node.waiters.is_empty() && node.part.engine().has_suspects()
+                node.waiters.is_empty() && node.shard.engine().has_suspects()
             })
         }),
         sometimes(TOLD_AFAR, |cfg, w| {
@@ -170,7 +170,7 @@ fn lacks_casts(w: &World) -> bool {
 fn owners(w: &World) -> Set {
     let members = w.nodes(w.view.members);
     members
-        .filter_map(|(n, node)| node.part.engine().owns(&KEY).map(|_| bit(n)))
+        .filter_map(|(n, node)| node.shard.engine().owns(&KEY).map(|_| bit(n)))
         .sum()
 }
 
@@ -182,8 +182,12 @@ fn any_active(w: &World, is_it: impl Fn(&Node) -> bool) -> bool {
 /// nodes.
 fn has_hint_to(w: &World, nodes: Set) -> bool {
     let has_hint = |node: &Node| {
-        let needs_one = node.server.is_none() && !node.part.engine().has_authority(&KEY);
-        needs_one && node.part.hint(&KEY).is_some_and(|to| has(nodes, index(to)))
+        let needs_one = node.server.is_none() && !node.shard.engine().has_authority(&KEY);
+        needs_one
+            && node
+                .shard
+                .hint(&KEY)
+                .is_some_and(|to| has(nodes, index(to)))
     };
     usize::from(w.called) < w.left.calls.len() && w.is_quiet() && any_active(w, has_hint)
 }

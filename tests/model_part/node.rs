@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Answer, Msg, Progress, Request};
 use statekeeper::protocol::part::{
-    Arrived, Deadline, Effect, Head, Input, Leased, OpenLinks, Part, Read, Settings, requests,
+    Arrived, Deadline, Effect, Head, Input, Leased, OpenLinks, Read, Settings, Shard, requests,
 };
 use statekeeper::protocol::view::View;
 
@@ -55,7 +55,7 @@ pub enum Said {
 /// A live node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
-    pub part: Part,
+    pub shard: Shard,
     pub server: Option<Server>,
     pub watcher: Option<Watcher>,
     /// By token.
@@ -72,7 +72,7 @@ impl Node {
             ..Settings::default()
         };
         Self {
-            part: Part::new(id(me), view, settings),
+            shard: Shard::new(id(me), view, settings),
             server: None,
             watcher: None,
             waiters: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Node {
 
     /// The installed epoch; 0 for a joiner that has no view of the cluster yet.
     pub fn epoch(&self) -> u8 {
-        let view = self.part.engine().view();
+        let view = self.shard.engine().view();
         if view.cluster == MAIN {
             view.epoch.0 as u8
         } else {
@@ -97,7 +97,7 @@ impl Node {
     }
 
     pub fn handle(&mut self, input: Input) {
-        self.part.handle(self.lease(), input);
+        self.shard.handle(self.lease(), input);
     }
 
     /// A client makes the call with this number.
@@ -109,7 +109,7 @@ impl Node {
     pub fn install(&mut self, view: View) {
         self.wake_watcher();
         let (lease, left) = (Leased::of(&view, self.is_leased), Vec::new());
-        self.part.handle(lease, Input::Install { view, left });
+        self.shard.handle(lease, Input::Install { view, left });
     }
 
     /// Offers the actor for passivation. The shard decides.
@@ -140,13 +140,13 @@ impl Node {
             head: frame.head.clone(),
             messages: frame.messages.iter().map(|msg| Ok(Read::from(msg))),
         };
-        let Ok(()) = self.part.take_in::<Infallible>(self.lease(), frame);
+        let Ok(()) = self.shard.take_in::<Infallible>(self.lease(), frame);
     }
 
     /// The next frame, and its receiver.
     pub fn next_frame(&mut self) -> Option<(u8, Frame)> {
         let mut messages = Vec::new();
-        let (to, head) = self.part.next_frame(&mut OpenLinks, &mut messages)?;
+        let (to, head) = self.shard.next_frame(&mut OpenLinks, &mut messages)?;
         Some((index(to), Frame { head, messages }))
     }
 
@@ -155,7 +155,7 @@ impl Node {
         let (mut said, mut inputs) = (Vec::new(), VecDeque::new());
         loop {
             let token = self.free_token();
-            if let Some(effect) = self.part.next_effect() {
+            if let Some(effect) = self.shard.next_effect() {
                 inputs.extend(self.carry_out(effect, &mut said));
             } else if let Some(input) = inputs.pop_front() {
                 if let Input::AwaitBackup { token, .. } = input {
@@ -172,7 +172,7 @@ impl Node {
                 watcher.has_asked = true;
                 let request = requests::watch(&id(self.me).name);
                 inputs.push_back(self.call_of(Waiter::Watcher, request));
-            } else if self.part.next_deadline() == Deadline::Now {
+            } else if self.shard.next_deadline() == Deadline::Now {
                 self.handle(Input::Heal);
             } else {
                 return said;
@@ -227,7 +227,7 @@ impl Node {
     }
 
     fn answer(&mut self, token: u64, answer: &Answer) -> Option<Said> {
-        let is_leaving = self.part.engine().view().leaving.contains(&id(self.me));
+        let is_leaving = self.shard.engine().view().leaving.contains(&id(self.me));
         match (self.waiters.remove(&token), answer) {
             (Some(waiter), Answer::Reply(reply)) => {
                 let state = Val::decode(reply);
@@ -268,6 +268,6 @@ impl Node {
     }
 
     fn lease(&self) -> Leased {
-        Leased::of(self.part.engine().view(), self.is_leased)
+        Leased::of(self.shard.engine().view(), self.is_leased)
     }
 }

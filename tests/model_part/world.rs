@@ -160,7 +160,7 @@ impl World {
     /// The newest state that any member has. The actor continues from it.
     pub fn state(&self) -> Val {
         let copies = self.nodes(self.view.members).filter_map(|(_, node)| {
-            let engine = node.part.engine();
+            let engine = node.shard.engine();
             let own = engine
                 .owned_state(&KEY)
                 .map(|(gen_, ver, data)| (gen_, ver, &**data));
@@ -206,7 +206,7 @@ impl World {
             let serves = has(self.view.active(), n) && node.epoch() > 0;
             let has_server = is_member && node.server.is_some();
             let may_watch = left.watchers > 0 && node.watcher.is_none();
-            let is_home = self.view.home() == Some(n) && node.part.engine().servers() > 0;
+            let is_home = self.view.home() == Some(n) && node.shard.engine().servers() > 0;
             let all = [
                 (Action::Call(n), serves && may_call),
                 (Action::Watch(n), serves && may_begin && may_watch),
@@ -247,7 +247,7 @@ impl World {
                 self.step(n, |node| node.watcher = Some(Watcher::default()));
             }
             Action::Rest(n) => {
-                let rests = |w: &Self| w.nodes[&n].1.part.engine().rests() as u8;
+                let rests = |w: &Self| w.nodes[&n].1.shard.engine().rests() as u8;
                 let before = rests(self);
                 self.step(n, Node::rest);
                 self.left.rests -= rests(self) - before;

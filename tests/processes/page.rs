@@ -216,9 +216,9 @@ impl Browser {
     }
 
     #[track_caller]
-    fn wait_text(&mut self, selector: &str, part: &str) {
-        let what = format!("{selector} shows '{part}'");
-        wait_until(&what, || self.text(selector).contains(part));
+    fn wait_text(&mut self, selector: &str, expected: &str) {
+        let what = format!("{selector} shows '{expected}'");
+        wait_until(&what, || self.text(selector).contains(expected));
     }
 
     fn press(&mut self, Key(key, code, text): Key) {

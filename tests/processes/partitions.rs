@@ -173,7 +173,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
 }
 
 #[test]
-fn the_smaller_part_of_five_waits_while_the_larger_one_goes_on() {
+fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
     let names = ["a", "b", "c", "d", "e"];
     let Some((machines, cluster)) = machines(&names) else {
         return;

@@ -58,8 +58,8 @@ fn each_reason_has_its_own_advice() {
         let addr = peer.split_once('@').expect("an address").1.to_owned();
         let node = cluster.add_as(cluster.spec("a").option("--connect", &peer));
         let refused = refused(&node, fact);
-        for part in ["waiting for ", &addr, advice] {
-            assert!(refused.contains(part), "no '{part}' in {refused}");
+        for piece in ["waiting for ", &addr, advice] {
+            assert!(refused.contains(piece), "no '{piece}' in {refused}");
         }
         let may_be_gone = !advice.starts_with("start each");
         assert_eq!(refused.contains("'forget "), may_be_gone, "{refused}");

@@ -1,7 +1,7 @@
 //! The calls and replies between simulated clients and actors, and their serialization.
 
 use serde::{Deserialize, Serialize};
-use statekeeper::protocol::PARTS;
+use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{Answer, Request};
 use statekeeper::protocol::part::requests;
@@ -55,8 +55,8 @@ pub fn key(n: usize) -> Key {
 }
 
 /// The shard that a key belongs to.
-pub fn part_of(key: &Key) -> usize {
-    (key.hash() % PARTS as u64) as usize
+pub fn shard_of(key: &Key) -> usize {
+    (key.hash() % SHARDS as u64) as usize
 }
 
 /// A client's call.

@@ -7,7 +7,7 @@ use statekeeper::protocol::engine::{Answer, Page};
 use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::{Key, Kind, NodeId, RequestId};
 
-use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, part_of};
+use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, shard_of};
 use super::cluster::{Cluster, Event};
 use super::invariants::{End, hints};
 use super::plan::Plan;
@@ -221,9 +221,9 @@ impl Cluster {
         if self.calls_directly(p, &key) {
             return self.queue(p, key, Some(token), request);
         }
-        self.part(
+        self.shard(
             p,
-            part_of(&key),
+            shard_of(&key),
             Input::Call {
                 token,
                 key,
@@ -236,11 +236,11 @@ impl Cluster {
     /// The hint that a process has for a key. Counts the quality of the hints of calls that must be
     /// answered.
     fn hint(&mut self, p: u64, key: &Key) -> Option<NodeId> {
-        let part = part_of(key);
-        let hint = self.processes[&p].parts[part].part.hint(key)?.clone();
+        let shard = shard_of(key);
+        let hint = self.processes[&p].shards[shard].shard.hint(key)?.clone();
         if self.plan.has_quick_servers() && hints::is_owed(self.now, self.calm_since) {
             let named = self.processes.values().find(|it| *it.id() == hint);
-            self.count(match named.map(|it| it.parts[part].engine().owns(key)) {
+            self.count(match named.map(|it| it.shards[shard].engine().owns(key)) {
                 Some(Some(_)) => "hints at the owner",
                 Some(None) => "hints at another member",
                 None => "hints at a node that is gone",
@@ -264,7 +264,7 @@ impl Cluster {
             self.books.judge(verdict);
         }
         let key = key(of.call.key);
-        self.part(of.process, part_of(&key), Input::Cancel { key, token });
+        self.shard(of.process, shard_of(&key), Input::Cancel { key, token });
         self.go_on(client, true);
     }
 
@@ -391,11 +391,11 @@ impl Cluster {
     }
 
     /// Lists keys at a node, after healing.
-    pub fn list(&mut self, process: u64, part: usize, kind: Kind, from: u64) -> u64 {
+    pub fn list(&mut self, process: u64, shard: usize, kind: Kind, from: u64) -> u64 {
         let token = self.clients.token();
-        self.part(
+        self.shard(
             process,
-            part,
+            shard,
             Input::List {
                 token,
                 kind,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::PARTS;
+use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::{self, Memory, OnPossibleLoss};
 use statekeeper::protocol::part::{Input, TICK_MS};
@@ -28,7 +28,7 @@ const RESTS: [u64; 4] = [0, 1, 5, 30];
 #[derive(Debug)]
 pub enum Event {
     MembersTick(u64),
-    PartsTick(u64),
+    ShardsTick(u64),
     /// A pause of the process ends.
     Resume(u64),
     /// The watcher of the process may ask again.
@@ -56,9 +56,9 @@ pub enum Event {
         peer: NodeId,
         refused: bool,
     },
-    ToPart {
+    ToShard {
         process: u64,
-        part: usize,
+        shard: usize,
         input: Input,
     },
     ToMembers {
@@ -74,7 +74,7 @@ pub enum Event {
     /// The connections have room.
     Flush {
         process: u64,
-        part: usize,
+        shard: usize,
     },
     /// A death notice: a witness reports that an incarnation has ended.
     Obituary {
@@ -111,7 +111,7 @@ pub enum Mend {
 #[derive(Debug)]
 pub enum ToMembers {
     Progress {
-        part: usize,
+        shard: usize,
         epoch: Epoch,
         complete: bool,
     },
@@ -270,17 +270,17 @@ impl Cluster {
     pub(super) fn happen(&mut self, event: Event) {
         match event {
             Event::MembersTick(p) => self.tick_members(p),
-            Event::PartsTick(p) if !self.processes.contains_key(&p) => {}
-            Event::PartsTick(p) => {
+            Event::ShardsTick(p) if !self.processes.contains_key(&p) => {}
+            Event::ShardsTick(p) => {
                 let now_ms = self.wall_clock_ms();
-                for part in 0..PARTS {
-                    self.part(p, part, Input::Tick { now_ms });
-                    self.doze(p, part);
-                    self.move_actors(p, part);
+                for shard in 0..SHARDS {
+                    self.shard(p, shard, Input::Tick { now_ms });
+                    self.doze(p, shard);
+                    self.move_actors(p, shard);
                 }
                 self.sample_memory(p);
                 self.follow(p);
-                self.after(TICK_MS, Event::PartsTick(p));
+                self.after(TICK_MS, Event::ShardsTick(p));
             }
             Event::Resume(p) => self.read_held(p),
             Event::Follow(p) => self.follow(p),
@@ -307,7 +307,7 @@ impl Cluster {
                     .get(&process)
                     .and_then(|p| p.links.get(&peer.id));
                 if current == Some(&link) {
-                    self.tell_parts(process, &Input::LinkUp);
+                    self.tell_shards(process, &Input::LinkUp);
                     self.members(process, members::Input::LinkUp(peer));
                 }
             }
@@ -317,18 +317,18 @@ impl Cluster {
                 peer,
                 refused,
             } => self.link_down(process, link, peer, refused),
-            Event::ToPart {
+            Event::ToShard {
                 process,
-                part,
+                shard,
                 input,
-            } => self.part(process, part, input),
-            Event::ToMembers { process, item } => self.hear_part_of(process, item),
+            } => self.shard(process, shard, input),
+            Event::ToMembers { process, item } => self.on_shard_message(process, item),
             Event::Run {
                 process,
                 key,
                 instance,
             } => self.run_server(process, key, instance),
-            Event::Flush { process, part } => self.flush(process, part),
+            Event::Flush { process, shard } => self.flush(process, shard),
             Event::Obituary { process, of } => {
                 self.note_fault(|| format!("process {process} hears that {of} is dead"));
                 self.members(process, members::Input::Died(of));
@@ -370,11 +370,11 @@ impl Cluster {
 fn process_of(event: &Event) -> Option<u64> {
     match event {
         Event::MembersTick(process)
-        | Event::PartsTick(process)
+        | Event::ShardsTick(process)
         | Event::Dialled { process, .. }
         | Event::LinkUp { process, .. }
         | Event::LinkDown { process, .. }
-        | Event::ToPart { process, .. }
+        | Event::ToShard { process, .. }
         | Event::ToMembers { process, .. }
         | Event::Run { process, .. }
         | Event::Resume(process)

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use statekeeper::protocol::disks::{Cut, Effect, Folder, Found, Input, Note, Rewrite};
 use statekeeper::protocol::engine::{CutEnd, Records, Stock};
 use statekeeper::protocol::types::{Epoch, FolderId, Key, Kind};
-use statekeeper::protocol::{PARTS, members, part};
+use statekeeper::protocol::{SHARDS, members, part};
 
-use super::calls::part_of;
+use super::calls::shard_of;
 use super::cluster::{Cluster, Event};
 use super::network::Place;
 
@@ -118,11 +118,13 @@ fn last_note(log: &[Entry]) -> Option<&Note> {
 
 /// The records of a log, for each shard.
 fn stocks(log: &[Entry]) -> Vec<Stock> {
-    let mut stocks = vec![Stock::default(); PARTS];
+    let mut stocks = vec![Stock::default(); SHARDS];
     for entry in log {
         match entry {
-            Entry::Record(key, gen_, ver, data) => stocks[part_of(key)].put(key, *gen_, *ver, data),
-            Entry::Removal(key) => stocks[part_of(key)].remove(key),
+            Entry::Record(key, gen_, ver, data) => {
+                stocks[shard_of(key)].put(key, *gen_, *ver, data)
+            }
+            Entry::Removal(key) => stocks[shard_of(key)].remove(key),
             Entry::Note(_) => {}
         }
     }
@@ -177,7 +179,7 @@ struct Cutting {
     cut: Cut,
     began: u64,
     /// The shards that have begun the checkpoint, and the outcome of each that has finished.
-    parts: BTreeMap<usize, Option<CutEnd>>,
+    shards: BTreeMap<usize, Option<CutEnd>>,
     /// Whether the manifest is written, and only the fsync is left.
     is_noted: bool,
 }
@@ -204,7 +206,7 @@ impl Cluster {
             } => {
                 let mut stocks = std::mem::take(&mut process.writer.stocks);
                 stocks.retain(|_| has_disk);
-                stocks.resize(PARTS, Stock::default());
+                stocks.resize(SHARDS, Stock::default());
                 let previous = std::mem::take(&mut process.writer.previous);
                 for previous in previous.into_iter().filter(|_| has_previous) {
                     let both = stocks.iter_mut().zip(previous);
@@ -212,8 +214,8 @@ impl Cluster {
                     self.count("previous stores merged");
                 }
                 for (at, stock) in stocks.into_iter().enumerate() {
-                    let stock = Box::new(stock.for_part(&off_disk, has_memory));
-                    self.tell_part(p, at, part::Input::Restore(stock));
+                    let stock = Box::new(stock.for_shard(&off_disk, has_memory));
+                    self.tell_shard(p, at, part::Input::Restore(stock));
                 }
                 self.count(match (has_disk, has_memory) {
                     (_, true) => "survivors that recover from disks",
@@ -221,7 +223,7 @@ impl Cluster {
                     (false, false) => "stores that do not count",
                 });
             }
-            Effect::Purged(epoch) => self.tell_parts(p, &part::Input::Purged(epoch)),
+            Effect::Purged(epoch) => self.tell_shards(p, &part::Input::Purged(epoch)),
             Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
             Effect::Stalled => {
                 let disk = self.disks.entry(process.place);
@@ -310,7 +312,7 @@ impl Cluster {
         writer.cutting = Some(Cutting {
             cut: *cut,
             began: self.now,
-            parts: BTreeMap::new(),
+            shards: BTreeMap::new(),
             is_noted: false,
         });
         None
@@ -325,22 +327,22 @@ impl Cluster {
             disk.has_refused = true;
             return Some(Input::NotWritten);
         }
-        let Cutting { cut, parts, .. } = &mut cutting;
-        if let Some(at) = (0..PARTS).find(|at| parts.get(at).is_none_or(Option::is_none)) {
-            let (part, mut batch) = (&mut process.parts[at].part, Batch(Vec::new()));
-            if !parts.contains_key(&at) {
-                part.begin_cut(cut, writer.rewrite.map(|(rewrite, _)| rewrite.walk()));
+        let Cutting { cut, shards, .. } = &mut cutting;
+        if let Some(at) = (0..SHARDS).find(|at| shards.get(at).is_none_or(Option::is_none)) {
+            let (shard, mut batch) = (&mut process.shards[at].shard, Batch(Vec::new()));
+            if !shards.contains_key(&at) {
+                shard.begin_cut(cut, writer.rewrite.map(|(rewrite, _)| rewrite.walk()));
             }
-            if !part.engine().is_cutting(cut.number) {
+            if !shard.engine().is_cutting(cut.number) {
                 return Some(Input::NotWritten);
             }
-            parts.insert(at, part.copy_next(&mut batch));
+            shards.insert(at, shard.copy_next(&mut batch));
             writer.has_records |= !batch.0.is_empty();
             disk.log.append(&mut batch.0);
             writer.cutting = Some(cutting);
             return None;
         }
-        let ends: Vec<CutEnd> = parts.values().flatten().copied().collect();
+        let ends: Vec<CutEnd> = shards.values().flatten().copied().collect();
         let holds = ends.iter().any(|end| end.oldest_held.is_some());
         let written = cut.written(writer.has_records, holds);
         if !std::mem::replace(&mut cutting.is_noted, true) {

@@ -1,12 +1,12 @@
 //! Simulated exports. In some runs, an operator periodically asks a random node for the backups of
 //! a shard, whatever happens in the cluster.
 
-use statekeeper::protocol::PARTS;
+use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::{Page, Selection};
 use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::Kind;
 
-use super::calls::{key, part_of};
+use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
 use super::server::log_in;
 
@@ -24,18 +24,18 @@ impl Cluster {
         let Some(process) = self.naps.pick(&running) else {
             return;
         };
-        let (token, part) = (
+        let (token, shard) = (
             self.clients.token(),
-            self.naps.between(0, PARTS as u64) as usize,
+            self.naps.between(0, SHARDS as u64) as usize,
         );
         self.books.export_begins(
             token,
-            (0..self.plan.keys).filter(|at| part_of(&key(*at)) == part),
+            (0..self.plan.keys).filter(|at| shard_of(&key(*at)) == shard),
         );
         let selection = Box::new(Selection::backups());
-        self.part(
+        self.shard(
             process,
-            part,
+            shard,
             Input::List {
                 token,
                 kind: Kind(0),

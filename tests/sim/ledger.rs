@@ -8,7 +8,7 @@ use statekeeper::protocol::members::{self, Memory};
 use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::{disks, part};
 
-use super::calls::{Call, OpId, key, part_of};
+use super::calls::{Call, OpId, key, shard_of};
 use super::cluster::Cluster;
 use super::disks::Disk;
 use super::invariants::Seen;
@@ -299,9 +299,9 @@ impl Run {
                 return Some(Doing::Waits(asked));
             }
             let (key, token) = (key(at), asked.token);
-            cluster.part(
+            cluster.shard(
                 asked.process,
-                part_of(&key),
+                shard_of(&key),
                 part::Input::Cancel { key, token },
             );
             client.reads_next = true;

@@ -60,7 +60,7 @@ impl Cluster {
         self.processes.insert(number, process);
         self.pace_members(number);
         let delay = self.dice.between(0, TICK_MS);
-        self.after(delay, Event::PartsTick(number));
+        self.after(delay, Event::ShardsTick(number));
         number
     }
 
@@ -194,7 +194,7 @@ impl Cluster {
             if let Some(old) = process.links.insert(peer.id.clone(), link) {
                 // This is a half-open connection, which the other end has lost.
                 self.disturb();
-                self.tell_parts(at, &Input::LinkDown(peer.id.clone()));
+                self.tell_shards(at, &Input::LinkDown(peer.id.clone()));
                 self.network.close(old);
                 self.members(
                     at,
@@ -245,7 +245,7 @@ impl Cluster {
         }
         process.links.remove(&peer);
         self.disturb();
-        self.tell_parts(p, &Input::LinkDown(peer.clone()));
+        self.tell_shards(p, &Input::LinkDown(peer.clone()));
         // A new process may be listening there already.
         let refused = refused && !self.processes.values().any(|p| p.id().name == peer.name);
         self.members(p, members::Input::LinkDown { peer, refused });

@@ -51,7 +51,7 @@ impl Cluster {
             self.after(delay, Event::Mend(Mend::AcceptLoss(p)));
         }
         if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
-            self.tell_parts(p, &Input::Refuse);
+            self.tell_shards(p, &Input::Refuse);
         }
         self.members(p, members::Input::Tick);
         self.note_sync(p);
@@ -93,7 +93,7 @@ impl Cluster {
         };
         let leased = process.is_leased(self.now);
         if leased && !process.was_leased {
-            self.tell_parts(p, &Input::Leased);
+            self.tell_shards(p, &Input::Leased);
         }
         if let Some(process) = self.processes.get_mut(&p) {
             process.was_leased = leased;
@@ -146,7 +146,7 @@ impl Cluster {
                     self.count("views installed after a leave");
                 }
                 self.disturb();
-                self.tell_parts(p, &Input::Install { view, left });
+                self.tell_shards(p, &Input::Install { view, left });
                 self.wake_watcher(p);
             }
             members::Effect::Lease { .. } => {}
@@ -206,7 +206,7 @@ impl Cluster {
                     epoch: view.epoch,
                     ..Barrier::default()
                 };
-                let gone = process.parts[0]
+                let gone = process.shards[0]
                     .engine()
                     .view()
                     .ids()
@@ -223,7 +223,7 @@ impl Cluster {
                 self.count("new incarnations");
                 self.lives.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.books.losses.gone(id));
-                self.tell_parts(p, &Input::Dissolve { me: me.id, view });
+                self.tell_shards(p, &Input::Dissolve { me: me.id, view });
                 for link in self.network.of(p) {
                     self.hang_up(link);
                 }
@@ -261,14 +261,14 @@ impl Cluster {
         }
     }
 
-    pub(super) fn hear_part_of(&mut self, p: u64, item: ToMembers) {
+    pub(super) fn on_shard_message(&mut self, p: u64, item: ToMembers) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         match item {
             ToMembers::Renew(epoch) => self.members(p, members::Input::Renew(epoch)),
             ToMembers::Progress {
-                part,
+                shard,
                 epoch,
                 complete,
             } => {
@@ -277,8 +277,8 @@ impl Cluster {
                     return;
                 }
                 let before = *barrier;
-                barrier.sent |= 1 << part;
-                barrier.complete |= u32::from(complete) << part;
+                barrier.sent |= 1 << shard;
+                barrier.complete |= u32::from(complete) << shard;
                 let after = *barrier;
                 let (id, view) = (process.id().clone(), process.members.view().clone());
                 if after.sent == ALL && before.sent != ALL {
@@ -294,7 +294,7 @@ impl Cluster {
                     if view.epoch == epoch {
                         self.books.losses.complete(&id, &view);
                     }
-                    self.tell_part(p, 0, Input::Calm(epoch));
+                    self.tell_shard(p, 0, Input::Calm(epoch));
                     self.members(
                         p,
                         members::Input::Synced {

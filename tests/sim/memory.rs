@@ -7,7 +7,7 @@ use statekeeper::protocol::engine::Room;
 use statekeeper::protocol::members::{self, OnPossibleLoss};
 use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::{Epoch, NodeId};
-use statekeeper::protocol::{PARTS, disks};
+use statekeeper::protocol::{SHARDS, disks};
 
 use super::cluster::{Cluster, Event, Mend};
 use super::ledger::{Run, is_whole};
@@ -151,7 +151,7 @@ fn play_with_disks(run: &mut Run) -> Result<(), String> {
 
 impl Process {
     fn records(&self) -> usize {
-        self.parts.iter().map(|it| it.engine().servers()).sum()
+        self.shards.iter().map(|it| it.engine().servers()).sum()
     }
 }
 
@@ -240,7 +240,7 @@ impl Cluster {
             for_copies: self.budgets.get(&me.place).map(|_| 1),
             for_updates: None,
         };
-        (0..PARTS).for_each(|part| self.part(p, part, Input::Room(Box::new(room.clone()))));
+        (0..SHARDS).for_each(|shard| self.shard(p, shard, Input::Room(Box::new(room.clone()))));
         if !refusing.is_empty() {
             self.members(p, members::Input::OutOfMemory(epoch));
         }
@@ -268,7 +268,7 @@ impl Cluster {
         }
         pressure.awaits_disks = None;
         let before = process.records();
-        (0..PARTS).for_each(|part| self.part(p, part, Input::DropSurplus));
+        (0..SHARDS).for_each(|shard| self.shard(p, shard, Input::DropSurplus));
         if self
             .processes
             .get(&p)

@@ -1,5 +1,5 @@
 //! Deterministic simulation of whole clusters, in one process and in virtual time. The real
-//! `Members` and `Part` state machines run with a driver, a network, clients and fault injection,
+//! `Members` and `Shard` state machines run with a driver, a network, clients and fault injection,
 //! which derive everything from one seed.
 //!
 //! ```text

@@ -21,20 +21,20 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 
 impl Cluster {
     /// Begins some moves, and tries to complete those in progress.
-    pub(super) fn move_actors(&mut self, p: u64, part: usize) {
+    pub(super) fn move_actors(&mut self, p: u64, shard: usize) {
         let Some(process) = self.processes.get(&p).filter(|_| self.plan.moves > 0) else {
             return;
         };
         let members = Vec::from_iter(process.members.view().ids().cloned());
-        for (key, gen_) in process.parts[part].owned() {
+        for (key, gen_) in process.shards[shard].owned() {
             let target = self.naps.pick(&members);
             if let Some(to) = target.filter(|_| self.naps.percent(self.plan.moves)) {
                 let key = key.clone();
-                self.part(p, part, Input::Move { key, gen_, to });
+                self.shard(p, shard, Input::Move { key, gen_, to });
             }
             let is_moving = |cluster: &Self| {
                 let process = cluster.processes.get(&p);
-                process.is_some_and(|it| it.parts[part].engine().is_moving(&key))
+                process.is_some_and(|it| it.shards[shard].engine().is_moving(&key))
             };
             if is_moving(self) {
                 self.rest(p, key.clone(), gen_);

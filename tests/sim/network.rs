@@ -31,7 +31,7 @@ pub enum Payload {
 /// What a shard sends to the same shard on another node.
 #[derive(Clone, Debug)]
 pub struct Frame {
-    pub part: usize,
+    pub shard: usize,
     pub cluster: ClusterId,
     pub head: Head,
     pub page: Page,
@@ -42,7 +42,7 @@ impl Payload {
     fn lane(&self) -> usize {
         match self {
             Self::Control(_) => 0,
-            Self::Frame(frame) => 1 + frame.part,
+            Self::Frame(frame) => 1 + frame.shard,
         }
     }
 }

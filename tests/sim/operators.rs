@@ -36,7 +36,7 @@ impl Cluster {
         let id = process.id().clone();
         self.disturb();
         self.note(|| format!("{id} is asked to leave"));
-        self.tell_parts(p, &Input::Quiesce);
+        self.tell_shards(p, &Input::Quiesce);
         self.after(
             5_000,
             Event::ToMembers {

@@ -1,14 +1,14 @@
-//! Drives the shards of a node: gives each [`Part`] its inputs, executes its effects, and reports
+//! Drives the shards of a node: gives each [`Shard`] its inputs, executes its effects, and reports
 //! them to the checker.
 
 use std::mem::{replace, take};
 
 use statekeeper::protocol::engine::{Answer, Msg, Progress};
-use statekeeper::protocol::part::{Arrived, Deadline, Effect, Input, Leased, OpenLinks, Part};
+use statekeeper::protocol::part::{Arrived, Deadline, Effect, Input, Leased, OpenLinks, Shard};
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
-use statekeeper::protocol::{PARTS, members};
+use statekeeper::protocol::{SHARDS, members};
 
-use super::calls::{News, Reply, key, part_of};
+use super::calls::{News, Reply, key, shard_of};
 use super::cluster::{Cluster, Event, ToMembers};
 use super::invariants::Copies;
 use super::network::{Frame, Page, Payload};
@@ -27,19 +27,19 @@ impl Cluster {
         self.after(delay, event);
     }
 
-    pub(super) fn tell_part(&mut self, process: u64, part: usize, input: Input) {
+    pub(super) fn tell_shard(&mut self, process: u64, shard: usize, input: Input) {
         self.pass(
             process,
-            Event::ToPart {
+            Event::ToShard {
                 process,
-                part,
+                shard,
                 input,
             },
         );
     }
 
-    pub(super) fn tell_parts(&mut self, p: u64, input: &Input) {
-        (0..PARTS).for_each(|part| self.tell_part(p, part, input.clone()));
+    pub(super) fn tell_shards(&mut self, p: u64, input: &Input) {
+        (0..SHARDS).for_each(|shard| self.tell_shard(p, shard, input.clone()));
     }
 
     fn tell_members(&mut self, process: u64, item: ToMembers) {
@@ -47,17 +47,21 @@ impl Cluster {
     }
 
     /// Gives a shard one input.
-    pub fn part(&mut self, p: u64, part: usize, input: Input) {
+    pub fn shard(&mut self, p: u64, shard: usize, input: Input) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         if let Some(trace) = &mut self.trace
             && let Some(line) = trace::input(&input)
         {
-            trace.push(format!("{:>7} {}/{part} <= {line}", self.now, process.id()));
+            trace.push(format!(
+                "{:>7} {}/{shard} <= {line}",
+                self.now,
+                process.id()
+            ));
         }
         let lease = process.lease(self.now);
-        let driven = &mut process.parts[part];
+        let driven = &mut process.shards[shard];
         let installs = matches!(input, Input::Install { .. });
         // All answers that are queued after an install are new.
         let judged = if installs {
@@ -75,26 +79,26 @@ impl Cluster {
                     process
                         .servers
                         .keys()
-                        .filter(|key| part_of(key) == part)
+                        .filter(|key| shard_of(key) == shard)
                         .cloned(),
                 );
             }
             _ => {}
         }
-        driven.part.handle(lease, input);
+        driven.shard.handle(lease, input);
         if installs {
             for (key, _) in driven.owned() {
                 self.books.owns(driven.engine().view(), &key, &driven.me);
             }
         }
         ended.iter().for_each(|key| self.stop_server(p, key));
-        self.carry_out(p, part, judged, &[]);
+        self.carry_out(p, shard, judged, &[]);
     }
 
     /// Gives a shard a frame.
     pub(super) fn take_in(&mut self, p: u64, from: &NodeId, frame: Frame) {
         let Frame {
-            part,
+            shard,
             cluster,
             head,
             page,
@@ -104,13 +108,13 @@ impl Cluster {
         };
         if let Some(trace) = &mut self.trace {
             let id = process.id();
-            trace.push(format!("{:>7} {id}/{part} <= {from}: {head:?}", self.now));
+            trace.push(format!("{:>7} {id}/{shard} <= {from}: {head:?}", self.now));
             let lines = page.0.iter().map(trace::message);
-            trace.extend(lines.map(|line| format!("{:>7} {id}/{part}      {line}", self.now)));
+            trace.extend(lines.map(|line| format!("{:>7} {id}/{shard}      {line}", self.now)));
         }
 
         let lease = process.lease(self.now);
-        let driven = &mut process.parts[part];
+        let driven = &mut process.shards[shard];
         let is_early = driven.engine().view().cluster != cluster;
         let judged = answered_peers(driven);
         let arrived = Arrived {
@@ -120,7 +124,7 @@ impl Cluster {
             messages: page.read(),
         };
         driven
-            .part
+            .shard
             .take_in(lease, arrived)
             .expect("every message can be read");
         if is_early {
@@ -135,27 +139,27 @@ impl Cluster {
                 _ => {}
             }
         }
-        self.carry_out(p, part, judged, &relayed);
+        self.carry_out(p, shard, judged, &relayed);
     }
 
     /// Sends the frames of a shard.
-    pub(super) fn flush(&mut self, p: u64, part: usize) {
+    pub(super) fn flush(&mut self, p: u64, shard: usize) {
         while let Some(process) = self.processes.get_mut(&p) {
-            let (driven, mut page) = (&mut process.parts[part], Page::default());
+            let (driven, mut page) = (&mut process.shards[shard], Page::default());
             let cluster = driven.engine().view().cluster;
-            let Some((peer, head)) = driven.part.next_frame(&mut OpenLinks, &mut page) else {
+            let Some((peer, head)) = driven.shard.next_frame(&mut OpenLinks, &mut page) else {
                 driven.will_send = false;
-                return self.plan_ahead(p, part);
+                return self.plan_ahead(p, shard);
             };
             let peer = peer.clone();
             if !process.links.contains_key(&peer) {
-                self.part(p, part, Input::NotSent(peer));
+                self.shard(p, shard, Input::NotSent(peer));
             } else if !self.dies_first(p) {
                 self.send(
                     p,
                     &peer,
                     Payload::Frame(Frame {
-                        part,
+                        shard,
                         cluster,
                         head,
                         page,
@@ -167,11 +171,11 @@ impl Cluster {
 
     /// Finishes a step of a shard. `judged`: its [`answered_peers`] before the step. `relayed`: the
     /// answers from other nodes that the step received.
-    fn carry_out(&mut self, p: u64, part: usize, mut judged: Vec<NodeId>, relayed: &[Answer]) {
+    fn carry_out(&mut self, p: u64, shard: usize, mut judged: Vec<NodeId>, relayed: &[Answer]) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let machine = &mut process.parts[part].part;
+        let machine = &mut process.shards[shard].shard;
         let effects: Vec<Effect> = std::iter::from_fn(|| machine.next_effect()).collect();
         // An answer to a peer counts when it is queued. By the time it is sent, the actor may be
         // passivated.
@@ -183,37 +187,37 @@ impl Cluster {
                     None => answers.push(answer.clone()),
                 }
             }
-            if !replace(&mut process.parts[part].will_send, true) {
+            if !replace(&mut process.shards[shard].will_send, true) {
                 let delay = self.dice.between(0, 8);
-                self.after(delay, Event::Flush { process: p, part });
+                self.after(delay, Event::Flush { process: p, shard });
             }
         }
         for answer in answers {
-            self.owner_answers(p, part, &answer);
+            self.owner_answers(p, shard, &answer);
         }
         for effect in effects {
             if self.dies_first(p) {
                 return;
             }
-            self.interpret(p, part, relayed, effect);
+            self.interpret(p, shard, relayed, effect);
         }
-        self.plan_ahead(p, part);
+        self.plan_ahead(p, shard);
     }
 
     /// Schedules what a shard needs next: time for repair, or the leave of its node.
-    fn plan_ahead(&mut self, p: u64, part: usize) {
+    fn plan_ahead(&mut self, p: u64, shard: usize) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let driven = &mut process.parts[part];
+        let driven = &mut process.shards[shard];
         let heals =
-            driven.part.next_deadline() == Deadline::Now && !replace(&mut driven.will_heal, true);
-        if let Leaving::Quiescing(parts) = &mut process.leaving
-            && driven.part.is_quiet()
+            driven.shard.next_deadline() == Deadline::Now && !replace(&mut driven.will_heal, true);
+        if let Leaving::Quiescing(shards) = &mut process.leaving
+            && driven.shard.is_quiet()
             && take(&mut driven.is_quiescing)
         {
-            *parts &= !(1 << part);
-            if *parts == 0 {
+            *shards &= !(1 << shard);
+            if *shards == 0 {
                 self.tell_members(p, ToMembers::Leave);
             }
         }
@@ -221,9 +225,9 @@ impl Cluster {
             let delay = self.dice.between(0, self.plan.heal_delay_max);
             self.after(
                 delay,
-                Event::ToPart {
+                Event::ToShard {
                     process: p,
-                    part,
+                    shard,
                     input: Input::Heal,
                 },
             );
@@ -231,16 +235,16 @@ impl Cluster {
     }
 
     /// Executes one effect. No shard gets an input before the next event.
-    fn interpret(&mut self, p: u64, part: usize, relayed: &[Answer], effect: Effect) {
+    fn interpret(&mut self, p: u64, shard: usize, relayed: &[Answer], effect: Effect) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let driven = &mut process.parts[part];
+        let driven = &mut process.shards[shard];
         let runs = |key, gen_| process.servers.get(key).is_some_and(|it| it.gen_ == gen_);
         match effect {
             Effect::Answer { token, answer } => {
                 if !relayed.contains(&answer) {
-                    self.owner_answers(p, part, &answer);
+                    self.owner_answers(p, shard, &answer);
                 }
                 self.answer_watcher(p, token, &answer);
                 self.answer_client(token, &answer);
@@ -297,7 +301,7 @@ impl Cluster {
                 self.tell_members(
                     p,
                     ToMembers::Progress {
-                        part,
+                        shard,
                         epoch,
                         complete,
                     },
@@ -308,22 +312,22 @@ impl Cluster {
                 self.count("views wanted for tombstones");
                 self.tell_members(p, ToMembers::Renew(epoch));
             }
-            Effect::TurnOver(_) if part + 1 == PARTS => self.count("all shards synced"),
-            Effect::TurnOver(epoch) => self.tell_part(p, part + 1, Input::Calm(epoch)),
+            Effect::TurnOver(_) if shard + 1 == SHARDS => self.count("all shards synced"),
+            Effect::TurnOver(epoch) => self.tell_shard(p, shard + 1, Input::Calm(epoch)),
 
             Effect::Broken(reason) | Effect::Refused { reason, .. } => {
                 self.books
-                    .violate(format!("{}/{part}: {reason}", driven.me));
+                    .violate(format!("{}/{shard}: {reason}", driven.me));
             }
         }
     }
 
     /// Reports to the checker an answer that a shard gives as the owner.
-    pub(super) fn owner_answers(&mut self, p: u64, part: usize, answer: &Answer) {
+    pub(super) fn owner_answers(&mut self, p: u64, shard: usize, answer: &Answer) {
         let (Some(process), Some(reply)) = (self.processes.get(&p), Reply::of(answer)) else {
             return;
         };
-        let driven = &process.parts[part];
+        let driven = &process.shards[shard];
         let view = driven.engine().view();
         self.books.is_leased(view, &driven.me);
         self.books.on_disk.answers(view.epoch, self.now);
@@ -339,7 +343,7 @@ impl Cluster {
     /// Reports to the checker that a shard lets one actor send its state to another.
     pub(super) fn news_leaves(&mut self, p: u64, news: News) {
         let (process, key) = (&self.processes[&p], key(news.key));
-        let driven = &process.parts[part_of(&key)];
+        let driven = &process.shards[shard_of(&key)];
         let is_leased = process.lease(self.now) == Leased::of(driven.engine().view(), true);
         let copies = self.copies(process, &key);
         self.books
@@ -348,12 +352,12 @@ impl Cluster {
 
     /// Where the copies are of a key that a process owns.
     fn copies(&self, process: &Process, key: &Key) -> Option<Copies> {
-        let part = part_of(key);
-        let engine = process.parts[part].engine();
+        let shard = shard_of(key);
+        let engine = process.shards[shard].engine();
         engine.owns(key)?;
         let has = |keeper: &NodeId| {
             let keeper = self.processes.values().find(|p| p.id() == keeper)?;
-            let theirs = keeper.parts[part].engine();
+            let theirs = keeper.shards[shard].engine();
             let version = theirs.record(key).map_or(0, |(_, version, ..)| version);
             (theirs.view() == engine.view()).then_some(version)
         };
@@ -369,8 +373,8 @@ impl Cluster {
 }
 
 /// The unsent answers to requests of peers, oldest first for each peer.
-fn answers_to_peers(part: &Part) -> impl Iterator<Item = (&NodeId, &Answer)> {
-    part.queued_answers().filter_map(|(peer, msg)| match msg {
+fn answers_to_peers(shard: &Shard) -> impl Iterator<Item = (&NodeId, &Answer)> {
+    shard.queued_answers().filter_map(|(peer, msg)| match msg {
         Msg::Reply { answer, .. } => Some((peer, answer)),
         _ => None,
     })
@@ -381,7 +385,7 @@ fn answered_peers(driven: &Driven) -> Vec<NodeId> {
     if !driven.will_send {
         return Vec::new();
     }
-    answers_to_peers(&driven.part)
+    answers_to_peers(&driven.shard)
         .map(|(peer, _)| peer.clone())
         .collect()
 }

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::PARTS;
+use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::Engine;
 use statekeeper::protocol::members::{Members, Memory, Timings};
-use statekeeper::protocol::part::{Leased, Part, Settings, TICK_MS};
+use statekeeper::protocol::part::{Leased, Settings, Shard, TICK_MS};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 
@@ -27,7 +27,7 @@ pub const LATENCY_MAX: u64 = 2;
 /// A shard, and the state of its driver.
 #[derive(Debug)]
 pub struct Driven {
-    pub part: Part,
+    pub shard: Shard,
     /// The incarnation that the shard belongs to. A shard learns later than its node that an
     /// incarnation has ended.
     pub me: NodeId,
@@ -55,7 +55,7 @@ impl Driven {
             ..Settings::default()
         };
         Self {
-            part: Part::new(me.clone(), view.clone(), settings),
+            shard: Shard::new(me.clone(), view.clone(), settings),
             me: me.clone(),
             will_send: false,
             will_heal: false,
@@ -65,7 +65,7 @@ impl Driven {
     }
 
     pub fn engine(&self) -> &Engine {
-        self.part.engine()
+        self.shard.engine()
     }
 
     /// The keys that the shard owns, sorted, each with its generation.
@@ -86,7 +86,7 @@ pub struct Barrier {
 }
 
 /// All shards, one bit each.
-pub const ALL: u32 = (1 << PARTS) - 1;
+pub const ALL: u32 = (1 << SHARDS) - 1;
 
 /// The progress of a leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ pub struct Process {
     pub tick_at: u64,
     /// The members that have handed over and left.
     pub leavers: BTreeSet<NodeId>,
-    pub parts: Vec<Driven>,
+    pub shards: Vec<Driven>,
     /// The process's own clock: an offset and a rate in thousandths.
     clock: (u64, u64),
     /// How long a message takes between two components of the node.
@@ -160,7 +160,7 @@ impl Process {
             .with_begin(if plan.by_number { plan.nodes } else { 0 })
             .with_absence(plan.absence)
             .with_memory(memory);
-        let parts = (0..PARTS)
+        let shards = (0..SHARDS)
             .map(|index| Driven::new(index, &me.id, members.view(), plan))
             .collect();
         let barrier = Barrier {
@@ -173,7 +173,7 @@ impl Process {
             members,
             tick_at: u64::MAX,
             leavers: BTreeSet::new(),
-            parts,
+            shards,
             clock,
             latency: seed % (LATENCY_MAX + 1),
             passed: 0,
@@ -235,13 +235,13 @@ impl Process {
         self.passed < now
             && self.handlers.is_empty()
             && self.servers.values().all(|server| server.queue.is_empty())
-            && self.parts.iter().all(|driven| driven.part.is_quiet())
+            && self.shards.iter().all(|driven| driven.shard.is_quiet())
     }
 
     /// Whether every shard has the node's view, and has completed its barrier.
     pub fn is_whole(&self) -> bool {
         let view = self.members.view();
-        self.parts
+        self.shards
             .iter()
             .map(Driven::engine)
             .all(|engine| engine.view() == view && engine.is_complete())
@@ -249,7 +249,7 @@ impl Process {
 
     /// Whether every shard has sent `Done` for that view.
     pub fn has_synced(&self, view: &View) -> bool {
-        self.parts
+        self.shards
             .iter()
             .map(Driven::engine)
             .all(|engine| engine.view() == view && engine.done_sent())

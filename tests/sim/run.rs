@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use statekeeper::protocol::PARTS;
+use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::snapshot;
 use statekeeper::protocol::types::{Key, Kind};
 
-use super::calls::{key, part_of};
+use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
 use super::invariants::Healed;
 
@@ -129,7 +129,7 @@ fn settle(cluster: &mut Cluster) -> Result<(), String> {
 /// copy.
 fn has_timer(cluster: &Cluster, key: &Key) -> bool {
     let copies = cluster.processes.values().filter_map(|process| {
-        let engine = process.parts[part_of(key)].engine();
+        let engine = process.shards[shard_of(key)].engine();
         let owned = engine
             .owned_state(key)
             .map(|(gen_, ver, data)| (gen_, ver, &data[..]));
@@ -155,9 +155,9 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
         wait(cluster, ANSWER_MAX, "a key is not deleted", is_deleted)?;
     }
     let is_gone = |cluster: &mut Cluster, at| {
-        let (key, part) = (key(at), part_of(&key(at)));
+        let (key, shard) = (key(at), shard_of(&key(at)));
         cluster.processes.values().all(|process| {
-            let engine = process.parts[part].engine();
+            let engine = process.shards[shard].engine();
             engine.owns(&key).is_none() && engine.record(&key).is_none()
         })
     };
@@ -169,10 +169,10 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
 /// All keys, as a node lists them.
 fn list(cluster: &mut Cluster, process: u64) -> Result<Vec<Key>, String> {
     let mut listed = Vec::new();
-    for (part, kind) in (0..PARTS).flat_map(|part| (0..3).map(move |kind| (part, Kind(kind)))) {
+    for (shard, kind) in (0..SHARDS).flat_map(|shard| (0..3).map(move |kind| (shard, Kind(kind)))) {
         let mut from = 0;
         while from < u64::MAX {
-            let token = cluster.list(process, part, kind, from);
+            let token = cluster.list(process, shard, kind, from);
             let is_listed = |cluster: &mut Cluster| cluster.clients.pages.contains_key(&token);
             wait(cluster, ANSWER_MAX, "I6: keys are not listed", is_listed)?;
             let page = cluster.clients.pages.remove(&token).unwrap_or_default();
@@ -208,14 +208,14 @@ pub fn picture(cluster: &Cluster) -> String {
     let nodes = cluster.processes.values().map(|p| {
         let view = p.members.view();
         let names: Vec<String> = view.ids().map(|id| id.to_string()).collect();
-        let parts: Vec<String> = p
-            .parts
+        let shards: Vec<String> = p
+            .shards
             .iter()
             .map(|driven| driven.engine())
             .map(|it| format!("{}{}", it.epoch(), if it.is_complete() { "+" } else { "-" }))
             .collect();
         format!(
-            "\n  {} {:?} {} {} {names:?} {parts:?} {:?} {:?}",
+            "\n  {} {:?} {} {} {names:?} {shards:?} {:?} {:?}",
             p.id(),
             p.members.status(p.clock(cluster.now)),
             view.cluster,
@@ -274,9 +274,9 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
             cluster.books.log_of_mortal(at, &log);
         }
         let (key, wanted) = (key(at), processes.len().min(cluster.plan.backups + 1));
-        let part = part_of(&key);
+        let shard = shard_of(&key);
         let copies = cluster.processes.values().filter(|p| {
-            let engine = p.parts[part].engine();
+            let engine = p.shards[shard].engine();
             engine.owns(&key).is_some() || engine.record(&key).is_some()
         });
         if !is_empty {

@@ -4,7 +4,7 @@
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
 use statekeeper::protocol::part::{
-    Arrived, Backup, Cast, Change, Effect, Input, Leased, OpenLinks, Part, Settings, TimerChange,
+    Arrived, Backup, Cast, Change, Effect, Input, Leased, OpenLinks, Settings, Shard, TimerChange,
     requests,
 };
 use statekeeper::protocol::snapshot::Timer;
@@ -23,8 +23,8 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
     both.members.push(leaver.clone());
     let (gen_, view) = (both.epoch, both.next(&[], None, &[leaver.id]));
     let lease = Leased::of(&view, true);
-    let mut part = Part::new(owner.id, both, Settings::default());
-    let key = key_at_home(&part);
+    let mut shard = Shard::new(owner.id, both, Settings::default());
+    let key = key_at_home(&shard);
     let request = requests::plain(Blob::EMPTY);
     let ran = Ran::Done {
         reply: Blob::EMPTY,
@@ -53,8 +53,8 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
             casts,
         },
     ] {
-        part.handle(lease, input);
-        assert!(!has_cast(&mut part), "the change has no backup");
+        shard.handle(lease, input);
+        assert!(!has_cast(&mut shard), "the change has no backup");
     }
 }
 
@@ -66,7 +66,7 @@ fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
     let mut all = View::alone(ClusterId(1), a.clone());
     all.members.extend([b.clone(), c.clone()]);
     let [mut home, mut other, mut owner] =
-        [a.id, b.id, c.id].map(|id| (Part::new(id.clone(), all.clone(), Settings::default()), id));
+        [a.id, b.id, c.id].map(|id| (Shard::new(id.clone(), all.clone(), Settings::default()), id));
     let (key, gen_) = (key_at_home(&home.0), all.epoch);
     owner.0.handle(Leased::NO, call(&key));
     exchange(&mut owner, &mut home);
@@ -96,15 +96,15 @@ fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
 
     home.0.handle(Leased::NO, call(&key));
     let view = all.next(&[owner.1], None, &[]);
-    for (part, _) in [&mut home, &mut other] {
-        part.handle(
+    for (shard, _) in [&mut home, &mut other] {
+        shard.handle(
             Leased::NO,
             Input::Install {
                 view: view.clone(),
                 left: Vec::new(),
             },
         );
-        part.handle(Leased::NO, Input::Heal);
+        shard.handle(Leased::NO, Input::Heal);
     }
     exchange(&mut home, &mut other);
     let (mut home, _) = home;
@@ -121,10 +121,10 @@ fn member(name: &str) -> Member {
     Member::new(NodeId::new(name, 1), "h:1")
 }
 
-fn key_at_home(part: &Part) -> Key {
+fn key_at_home(shard: &Shard) -> Key {
     let key = (0..100)
         .map(key)
-        .find(|key| part.engine().has_authority(key));
+        .find(|key| shard.engine().has_authority(key));
     key.expect("each member is the home of many keys")
 }
 
@@ -138,13 +138,13 @@ fn call(key: &Key) -> Input {
 }
 
 /// Takes the effects of a shard, and returns whether one of them is a cast.
-fn has_cast(part: &mut Part) -> bool {
-    std::iter::from_fn(|| part.next_effect()).any(|effect| matches!(effect, Effect::Cast(_)))
+fn has_cast(shard: &mut Shard) -> bool {
+    std::iter::from_fn(|| shard.next_effect()).any(|effect| matches!(effect, Effect::Cast(_)))
 }
 
 /// Delivers all frames between two shards, which have none for a third.
-fn exchange(one: &mut (Part, NodeId), other: &mut (Part, NodeId)) {
-    let deliver = |(sender, from): &mut (Part, NodeId), to: &mut Part| {
+fn exchange(one: &mut (Shard, NodeId), other: &mut (Shard, NodeId)) {
+    let deliver = |(sender, from): &mut (Shard, NodeId), to: &mut Shard| {
         let mut page = Page::default();
         let (_, head) = sender.next_frame(&mut OpenLinks, &mut page)?;
         let frame = Arrived {

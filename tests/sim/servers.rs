@@ -5,7 +5,7 @@ use statekeeper::protocol::engine::{Answer, Ran, Request};
 use statekeeper::protocol::part::{Cast, Input};
 use statekeeper::protocol::types::{Epoch, Key};
 
-use super::calls::{Asked, Call, Extra, News, key, part_of};
+use super::calls::{Asked, Call, Extra, News, key, shard_of};
 use super::clients::PATIENCE;
 use super::cluster::{Cluster, Event};
 use super::process::Leaving;
@@ -26,7 +26,7 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let driven = &process.parts[part_of(&key)];
+        let driven = &process.shards[shard_of(&key)];
         self.books.owns(driven.engine().view(), &key, &driven.me);
         process.instances += 1;
         let server = Server::start(gen_, process.instances, data, ver, &self.plan);
@@ -47,7 +47,7 @@ impl Cluster {
                     request,
                     is_inside: false,
                 };
-                self.tell_part(p, part_of(key), call);
+                self.tell_shard(p, shard_of(key), call);
             }
         }
     }
@@ -57,7 +57,7 @@ impl Cluster {
     pub(super) fn calls_directly(&mut self, p: u64, key: &Key) -> bool {
         let process = self.processes.get(&p);
         process.is_some_and(|it| it.leaving == Leaving::No && it.servers.contains_key(key))
-            && !self.processes[&p].parts[part_of(key)]
+            && !self.processes[&p].shards[shard_of(key)]
                 .engine()
                 .is_moving(key)
             && self.dice.percent(60)
@@ -113,9 +113,9 @@ impl Cluster {
             Some(Incident::Casts { to, news }) if self.instance(p, &key, instance).is_some() => {
                 self.count("casts of handlers");
                 let (ver, casts) = (news.ver, vec![self.telling(to, news)]);
-                self.part(
+                self.shard(
                     p,
-                    part_of(&key),
+                    shard_of(&key),
                     Input::Casts {
                         key,
                         gen_,
@@ -140,20 +140,20 @@ impl Cluster {
     /// Passes on an outcome: to the client if the actor may answer by itself, otherwise to the
     /// shard.
     fn report(&mut self, p: u64, key: Key, ran: Ran, direct: Option<(u64, Request)>) {
-        let (process, part) = (&self.processes[&p], part_of(&key));
+        let (process, shard) = (&self.processes[&p], shard_of(&key));
         let server = &process.servers[&key];
         if let (Ran::Done { reply, data: None }, Some((token, _))) = (&ran, &direct)
             && process.server_may_answer(self.now, server)
         {
             self.count("reads answered by actors");
             let answer = Answer::Reply(reply.clone());
-            self.owner_answers(p, part, &answer);
+            self.owner_answers(p, shard, &answer);
             return self.answer_client(*token, &answer);
         }
         let gen_ = server.gen_;
-        self.part(
+        self.shard(
             p,
-            part,
+            shard,
             Input::Ran {
                 key,
                 gen_,
@@ -172,9 +172,9 @@ impl Cluster {
         process
             .handlers
             .insert(token, (key.clone(), server.instance));
-        self.part(
+        self.shard(
             p,
-            part_of(&key),
+            shard_of(&key),
             Input::AwaitBackup {
                 token,
                 key,
@@ -234,14 +234,14 @@ impl Cluster {
         {
             self.news_leaves(p, news);
         }
-        let (token, part) = (self.clients.token(), part_of(&key));
+        let (token, shard) = (self.clients.token(), shard_of(&key));
         let input = Input::Cancel {
             token,
             key: key.clone(),
         };
-        self.tell_part(
+        self.tell_shard(
             p,
-            part,
+            shard,
             Input::Call {
                 token,
                 key,
@@ -251,20 +251,20 @@ impl Cluster {
         );
         self.after(
             PATIENCE,
-            Event::ToPart {
+            Event::ToShard {
                 process: p,
-                part,
+                shard,
                 input,
             },
         );
     }
 
     /// Offers actors for passivation: the idle ones without a state, and any others at random.
-    pub(super) fn doze(&mut self, p: u64, part: usize) {
+    pub(super) fn doze(&mut self, p: u64, shard: usize) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let mut offered = std::mem::take(&mut process.parts[part].stateless);
+        let mut offered = std::mem::take(&mut process.shards[shard].stateless);
         offered.retain(|(key, _)| {
             process
                 .servers
@@ -272,7 +272,7 @@ impl Cluster {
                 .is_none_or(|it| it.queue.is_empty())
         });
         if self.plan.rests > 0 {
-            let owned = process.parts[part].owned().into_iter();
+            let owned = process.shards[shard].owned().into_iter();
             offered.extend(owned.filter(|_| self.naps.percent(self.plan.rests)));
         }
         for (key, gen_) in offered {
@@ -281,23 +281,23 @@ impl Cluster {
     }
 
     pub(super) fn rest(&mut self, p: u64, key: Key, gen_: Epoch) {
-        let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
+        let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
         let words = self
             .server(p, &key)
             .and_then(|it| it.backup.last_words(|| now_ms));
         if words.is_some() {
             self.count("final snapshots");
         }
-        self.part(
+        self.shard(
             p,
-            part,
+            shard,
             Input::Rest {
                 key: key.clone(),
                 gen_,
                 words,
             },
         );
-        if let Some(driven) = self.processes.get(&p).map(|process| &process.parts[part])
+        if let Some(driven) = self.processes.get(&p).map(|process| &process.shards[shard])
             && driven.engine().owns(&key).is_none()
         {
             self.books.rests(driven.engine().view(), &key, &driven.me);
@@ -307,7 +307,7 @@ impl Cluster {
 
     /// An actor crashes or is killed. Its supervisor restarts it, or the next request does.
     fn server_ends(&mut self, p: u64, key: Key, instance: u64) {
-        let (now_ms, part) = (self.wall_clock_ms(), part_of(&key));
+        let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
         let Some(server) = self.instance(p, &key, instance) else {
             return;
         };
@@ -315,7 +315,7 @@ impl Cluster {
         if let Some(words) = server.backup.last_words(|| now_ms) {
             self.count("final snapshots");
             let key = key.clone();
-            self.part(p, part, Input::LastWords { key, gen_, words });
+            self.shard(p, shard, Input::LastWords { key, gen_, words });
         }
         self.count("actors ended");
         self.stop_server(p, &key);
@@ -328,13 +328,13 @@ impl Cluster {
             };
             self.after(
                 delay,
-                Event::ToPart {
+                Event::ToShard {
                     process: p,
-                    part,
+                    shard,
                     input,
                 },
             );
         }
-        self.part(p, part, Input::Exited { key, gen_, again });
+        self.shard(p, shard, Input::Exited { key, gen_, again });
     }
 }

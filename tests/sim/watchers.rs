@@ -5,7 +5,7 @@
 use statekeeper::protocol::engine::Answer;
 use statekeeper::protocol::part::{ASKED_AGAIN_MS, Input, requests};
 
-use super::calls::{Reply, key, part_of};
+use super::calls::{Reply, key, shard_of};
 use super::clients::PATIENCE;
 use super::cluster::{Cluster, Event};
 
@@ -53,16 +53,16 @@ impl Cluster {
         let token = (!self.clients.stopped).then(|| self.clients.token());
         (watcher.token, watcher.until, watcher.has_news) = (token, self.now + PATIENCE, false);
         let (key, request) = (key(at), requests::watch(&process.id().name));
-        let part = part_of(&key);
+        let shard = shard_of(&key);
         if let Some(token) = given_up {
             let key = key.clone();
-            self.part(p, part, Input::Cancel { token, key });
+            self.shard(p, shard, Input::Cancel { token, key });
         }
         if let Some(token) = token {
             self.books.watchers.asks(p, at, self.now);
-            self.part(
+            self.shard(
                 p,
-                part,
+                shard,
                 Input::Call {
                     token,
                     key,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{Engine, Msg, Progress, Ran, Request};
 use statekeeper::protocol::members::{self, Members, Memory, Status};
-use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Part, Settings};
+use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
 use super::world::*;
@@ -40,7 +40,7 @@ impl Cfg {
             ..Settings::default()
         };
         let node = Node {
-            part: Part::new(me.id, members.view().clone(), settings),
+            shard: Shard::new(me.id, members.view().clone(), settings),
             members,
             asked: Default::default(),
         };
@@ -134,14 +134,14 @@ impl Cfg {
     }
 
     /// Gives the shard one input.
-    pub fn part(&self, w: &mut World, at: Place, input: Input) {
-        self.drive(w, at, false, |part, lease| part.handle(lease, input));
+    pub fn shard(&self, w: &mut World, at: Place, input: Input) {
+        self.drive(w, at, false, |shard, lease| shard.handle(lease, input));
     }
 
     /// Runs one step of the shard and of its actor, which handles each request at once. `relays`:
     /// whether the shard is relaying an owner's answer.
-    fn drive(&self, w: &mut World, at: Place, relays: bool, step: impl FnOnce(&mut Part, Leased)) {
-        let mut given = VecDeque::from(w.step_part(at, relays, step));
+    fn drive(&self, w: &mut World, at: Place, relays: bool, step: impl FnOnce(&mut Shard, Leased)) {
+        let mut given = VecDeque::from(w.step_shard(at, relays, step));
         while let Some(node) = w.node(at) {
             let input = if let Some((gen_, request)) = given.pop_front() {
                 let Some(ran) = run(node.engine(), gen_, &request) else {
@@ -153,12 +153,12 @@ impl Cfg {
                     ran,
                     direct: None,
                 }
-            } else if node.part.next_deadline() == Deadline::Now {
+            } else if node.shard.next_deadline() == Deadline::Now {
                 Input::Heal
             } else {
                 return;
             };
-            given.extend(w.step_part(at, false, |part, lease| part.handle(lease, input)));
+            given.extend(w.step_shard(at, false, |shard, lease| shard.handle(lease, input)));
         }
     }
 
@@ -176,7 +176,7 @@ impl Cfg {
                     let connect = members::Input::Connect { peer: id, token: 0 };
                     self.members(w, at, connect);
                 }
-                self.part(w, at, Input::LinkUp);
+                self.shard(w, at, Input::LinkUp);
             }
             Item::Down { refused } => {
                 self.members(
@@ -189,25 +189,25 @@ impl Cfg {
                 );
             }
             Item::Control(msg) => self.members(w, at, members::Input::Message { from, msg }),
-            Item::Part(cluster, epoch, msg) => {
+            Item::Shard(cluster, epoch, msg) => {
                 let relays = matches!(msg, Msg::Reply { .. });
-                self.drive(w, at, relays, |part, lease| {
-                    loose::take_in(part, lease, &from, cluster, epoch, msg);
+                self.drive(w, at, relays, |shard, lease| {
+                    loose::take_in(shard, lease, &from, cluster, epoch, msg);
                 });
             }
             Item::Install(view) => {
                 let left = Vec::new();
-                self.part(w, at, Input::Install { view, left });
+                self.shard(w, at, Input::Install { view, left });
             }
             Item::Dissolve(view) => {
                 let me = lane.to.clone();
-                self.part(w, at, Input::Dissolve { me, view });
+                self.shard(w, at, Input::Dissolve { me, view });
             }
-            Item::Leased => self.part(w, at, Input::Leased),
+            Item::Leased => self.shard(w, at, Input::Leased),
             Item::Progress(epoch, complete) => {
                 self.members(w, at, members::Input::Synced { epoch, complete });
                 if complete {
-                    self.part(w, at, Input::Calm(epoch));
+                    self.shard(w, at, Input::Calm(epoch));
                 }
             }
         }
@@ -223,10 +223,10 @@ impl Cfg {
         for at in 0..PLACES {
             self.members(w, at, members::Input::Tick);
             // Only timers need the wall clock, and this actor sets none.
-            self.part(w, at, Input::Tick { now_ms: 0 });
+            self.shard(w, at, Input::Tick { now_ms: 0 });
             let status = w.node(at).map(|n| n.members.status(w.now));
             if matches!(status, Some(Status::Alone | Status::Suspended)) {
-                self.part(w, at, Input::Refuse);
+                self.shard(w, at, Input::Refuse);
             }
         }
         // Clients whose request failed or was lost retry on the next node.
@@ -255,7 +255,7 @@ impl Cfg {
             if w.books.ackers.get(&of) == Some(&me) {
                 w.books.ackers.remove(&of);
             }
-            self.part(
+            self.shard(
                 w,
                 at,
                 Input::Rest {
@@ -281,7 +281,7 @@ impl Cfg {
             once: false,
             ..Request::default()
         };
-        self.part(
+        self.shard(
             w,
             at,
             Input::Call {
@@ -311,31 +311,31 @@ fn run(engine: &Engine, gen_: Epoch, request: &Request) -> Option<Ran> {
 impl World {
     /// Runs one step of a shard, sends its messages, and carries out its effects. Returns the
     /// requests for its actor.
-    fn step_part(
+    fn step_shard(
         &mut self,
         at: Place,
         relays: bool,
-        step: impl FnOnce(&mut Part, Leased),
+        step: impl FnOnce(&mut Shard, Leased),
     ) -> Vec<(Epoch, Request)> {
         let mut given = Vec::new();
-        let Some(Node { members, part, .. }) = self.nodes[at].as_mut().map(Arc::make_mut) else {
+        let Some(Node { members, shard, .. }) = self.nodes[at].as_mut().map(Arc::make_mut) else {
             return given;
         };
         step(
-            part,
+            shard,
             Leased::of(members.view(), members.leased_until() > self.now),
         );
         // The age of a hint would distinguish otherwise equal states. `model_part.rs` checks the
         // hints that a shard learns.
-        part.set_hint(&key(), None);
-        let (me, view) = (members.me().id.clone(), part.engine().view());
+        shard.set_hint(&key(), None);
+        let (me, view) = (members.me().id.clone(), shard.engine().view());
         let (line, epoch) = (view.cluster, view.epoch);
-        let effects: Vec<Effect> = from_fn(|| part.next_effect()).collect();
-        for (to, msg) in loose::take_out(part, &mut OpenLinks) {
+        let effects: Vec<Effect> = from_fn(|| shard.next_effect()).collect();
+        for (to, msg) in loose::take_out(shard, &mut OpenLinks) {
             if let Msg::Reply { answer, .. } = &msg {
                 self.answered(at, answer);
             }
-            self.send(&me, &to, true, Item::Part(line, epoch, msg));
+            self.send(&me, &to, true, Item::Shard(line, epoch, msg));
         }
         for effect in effects {
             match effect {
@@ -399,23 +399,23 @@ impl World {
         self.send(&y.id, &x.id, false, Item::Up(y.clone()));
     }
 
-    pub fn send(&mut self, from: &NodeId, to: &NodeId, of_parts: bool, item: Item) {
+    pub fn send(&mut self, from: &NodeId, to: &NodeId, of_shards: bool, item: Item) {
         if self.links.contains(&(from.clone(), to.clone())) {
             let lane = Lane {
                 from: from.clone(),
                 to: to.clone(),
-                of_parts,
+                of_shards,
             };
             self.mail.push((lane, item));
         }
     }
 
     /// Sends an item between the membership and the shard of one node.
-    pub fn post(&mut self, me: &NodeId, of_parts: bool, item: Item) {
+    pub fn post(&mut self, me: &NodeId, of_shards: bool, item: Item) {
         let lane = Lane {
             from: me.clone(),
             to: me.clone(),
-            of_parts,
+            of_shards,
         };
         self.mail.push((lane, item));
     }

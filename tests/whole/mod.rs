@@ -1,4 +1,4 @@
-//! Model-checks the whole protocol on a few nodes: the real `Members` and `Part` state machines,
+//! Model-checks the whole protocol on a few nodes: the real `Members` and `Shard` state machines,
 //! wired together as in the runtime. Connections, clocks, clients and the adversary are abstract.
 //!
 //! ```text

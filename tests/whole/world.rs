@@ -7,7 +7,7 @@ use std::sync::Arc;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{self, Engine};
 use statekeeper::protocol::members::{self, Members, Memory, Timings};
-use statekeeper::protocol::part::Part;
+use statekeeper::protocol::part::Shard;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, Millis, NodeId, NodeName};
 use statekeeper::protocol::view::View;
 
@@ -76,14 +76,14 @@ pub fn place_of(name: &NodeName) -> Place {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     pub members: Members,
-    pub part: Part,
+    pub shard: Shard,
     /// The operation of each pending client request on this node, by token.
     pub asked: BTreeMap<u64, u8>,
 }
 
 impl Node {
     pub fn engine(&self) -> &Engine {
-        self.part.engine()
+        self.shard.engine()
     }
 }
 
@@ -93,7 +93,7 @@ impl Node {
 pub struct Lane {
     pub from: NodeId,
     pub to: NodeId,
-    pub of_parts: bool,
+    pub of_shards: bool,
 }
 
 /// A message or event in flight.
@@ -102,7 +102,7 @@ pub enum Item {
     Up(Member),
     Down { refused: bool },
     Control(members::Msg),
-    Part(ClusterId, Epoch, engine::Msg),
+    Shard(ClusterId, Epoch, engine::Msg),
     Install(View),
     Dissolve(View),
     Leased,

@@ -35,7 +35,8 @@ impl Driver {
             .tick(&self.shared, self.handle.index, &mut self.servers)
         {
             let (key, gen_) = instance.name();
-            if self.part.engine().may_move(&key, gen_, &to) && !self.part.engine().is_moving(&key) {
+            if self.shard.engine().may_move(&key, gen_, &to) && !self.shard.engine().is_moving(&key)
+            {
                 instance.set_open(false);
                 self.step(Input::Move { key, gen_, to });
                 self.mover.draining.push(instance);
@@ -59,7 +60,7 @@ impl Driver {
     /// Offers an actor for passivation, unless it has received a call since it was chosen.
     pub(super) fn rest(&mut self, key: &Key, gen_: Epoch) {
         // A move passivates the actor itself.
-        if !self.part.engine().is_moving(key) {
+        if !self.shard.engine().is_moving(key) {
             self.while_closed(key, gen_, Self::passivate);
         }
     }
@@ -85,13 +86,13 @@ impl Driver {
     /// node must remain its owner.
     fn offer(&mut self, idler: Idler, is_pressed: bool) {
         let key = &idler.key;
-        if let Some(gen_) = idler.gen_.or_else(|| self.part.engine().owns(key)) {
+        if let Some(gen_) = idler.gen_.or_else(|| self.shard.engine().owns(key)) {
             self.rest(key, gen_);
-            if is_pressed && idler.gen_.is_some() && self.part.engine().is_idle(key) {
+            if is_pressed && idler.gen_.is_some() && self.shard.engine().is_idle(key) {
                 self.while_closed(key, gen_, Self::unload);
             }
         }
-        let rests = self.part.engine().owns(key).is_none()
+        let rests = self.shard.engine().owns(key).is_none()
             && self.handle.residents.get(key.borrowed()).is_none();
         self.servers.looked_at(idler, rests);
     }
@@ -100,13 +101,13 @@ impl Driver {
     /// success.
     fn try_move(&mut self, instance: &Arc<Instance>) -> bool {
         let key = &instance.key;
-        if !self.part.engine().is_moving(key) {
+        if !self.shard.engine().is_moving(key) {
             instance.set_open(true);
             return true;
         }
         // After a crash, a later activation may hold the key.
         self.while_closed(key, instance.gen_, Self::passivate);
-        if self.part.engine().is_moving(key) {
+        if self.shard.engine().is_moving(key) {
             return false;
         }
         self.mover.moves += 1;
@@ -131,8 +132,8 @@ impl Driver {
     fn passivate(&mut self, key: &Key, gen_: Epoch) {
         let server = self.servers.get(key, gen_);
         // The final snapshot copies the whole state, so do the cheap checks first.
-        if !self.part.keeps_awake(key)
-            && self.part.engine().may_rest(key, gen_)
+        if !self.shard.keeps_awake(key)
+            && self.shard.engine().may_rest(key, gen_)
             && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())
         {
             let key = key.clone();

@@ -9,12 +9,12 @@ use super::{Thread, log_damage};
 use crate::actors::journal::TARGET;
 use crate::actors::memory::Memory;
 use crate::actors::messages::{Loaded, ToDisks};
-use crate::actors::part::part_of;
+use crate::actors::part::shard_of;
 use crate::config::memory::Mib;
 use crate::disk::{Contents, Entry, Error, read_store};
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::engine::{SLOT_BYTES, Stock};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
@@ -29,7 +29,10 @@ impl Thread {
         if self.clear().is_err() {
             self.store.note_refusal(true);
         }
-        let this_node = self.parts.first().map(|part| Arc::clone(&part.this_node));
+        let this_node = self
+            .shards
+            .first()
+            .map(|shard| Arc::clone(&shard.this_node));
         let mut footprint = Footprint::new(this_node.as_ref().map(|it| &it.memory));
         match (self.read(&mut footprint), footprint.shortage()) {
             (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
@@ -184,7 +187,7 @@ struct Stocks(Vec<Stock>);
 
 impl Stocks {
     fn new() -> Self {
-        Self(vec![Stock::default(); PARTS])
+        Self(vec![Stock::default(); SHARDS])
     }
 
     fn bytes(&self) -> u64 {
@@ -202,12 +205,12 @@ impl Stocks {
                 data,
             } => {
                 if let Some(key) = KeyRef::read(kind, name) {
-                    self.0[part_of(key)].put(&key.to_key(), gen_, ver, data);
+                    self.0[shard_of(key)].put(&key.to_key(), gen_, ver, data);
                 }
             }
             Entry::Removal { kind, name } => {
                 if let Some(key) = KeyRef::read(kind, name) {
-                    self.0[part_of(key)].remove(&key.to_key());
+                    self.0[shard_of(key)].remove(&key.to_key());
                 }
             }
             Entry::Note(_) => {}

@@ -144,9 +144,9 @@ async fn interface(node: Node, function: String, arguments: Vec<Term>) -> Result
 /// Answers `{Name, {reward, Amount}}` and `{Name, points}`, as the player of the Erlang original would.
 async fn player(player: Server<Player>, call: Term) -> Result<Term, Exception> {
     match &call {
-        Term::Tuple(parts) if parts.len() == 2 && parts[0].is_atom("reward") => {
+        Term::Tuple(elements) if elements.len() == 2 && elements[0].is_atom("reward") => {
             let player = players::for_changes(player, None::<u128>);
-            reward(player, &parts[1]).await?.map_err(Exception::exit)
+            reward(player, &elements[1]).await?.map_err(Exception::exit)
         }
         call if call.is_atom("points") => Ok(points(player.call(Call::Points).await?)),
         _ => Err(Exception::bad_call(format_args!(

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn where_a_line_may_break_is_no_part_of_a_word() {
+    fn line_break_hints_are_removed_from_a_word() {
         assert_eq!(line("re\u{ad}ward “play\u{200b}er1”"), "reward \"player1\"");
         // A name in straight quotes is taken literally.
         assert_eq!(line("\"play\u{ad}er1\""), "\"play\u{ad}er1\"");

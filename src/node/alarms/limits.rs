@@ -4,7 +4,7 @@
 use crate::actors::shared::Shared;
 use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
-use crate::protocol::PARTS;
+use crate::protocol::SHARDS;
 use crate::protocol::memory::{GROW, PASSIVATE};
 use crate::sync::lock;
 
@@ -53,10 +53,10 @@ pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
 }
 
 pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
-    let holdings = shared.parts.iter().map(|part| *lock(&part.holdings));
+    let holdings = shared.shards.iter().map(|shard| *lock(&shard.holdings));
     let counts: Vec<usize> = holdings.map(|it| it.total()).collect();
     // Each shard has its share of the limit.
-    let (fullest, max) = (counts.iter().max()? * PARTS, shared.config.actors_max);
+    let (fullest, max) = (counts.iter().max()? * SHARDS, shared.config.actors_max);
     is_near(fullest as u64, max as u64).then(|| {
         let count: usize = counts.iter().sum();
         format!("this node has {count} actors and backups, and near {max} it refuses new ones; add a node, delete actors, or raise the limit (--players-max)")

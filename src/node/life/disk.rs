@@ -33,7 +33,7 @@ pub(super) fn stop_together(shared: &Shared) -> bool {
 /// so that this node has to hand over.
 pub(super) async fn announce(shared: &Shared) {
     let answered = async {
-        while shared.parts.iter().any(|part| part.load.clients() > 0) {
+        while shared.shards.iter().any(|shard| shard.load.clients() > 0) {
             sleep(Duration::from_millis(2)).await;
         }
     };

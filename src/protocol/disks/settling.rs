@@ -41,7 +41,7 @@ pub(super) struct Settling {
     first_cut: Option<u64>,
     /// The sync round in progress, and the checkpoint after which it began.
     round: Option<(u64, u64)>,
-    has_told_parts: bool,
+    has_notified_shards: bool,
 }
 
 impl Settling {
@@ -106,7 +106,7 @@ impl Settling {
             }
             cuts.written().horizon == view.epoch
         };
-        if is_purged && !std::mem::replace(&mut self.has_told_parts, true) {
+        if is_purged && !std::mem::replace(&mut self.has_notified_shards, true) {
             out.push(Effect::Purged(view.epoch));
         }
     }

@@ -64,10 +64,10 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Creates the shard with the index `part`, for a node that is alone.
-    pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, part: u16) -> Self {
+    /// Creates the shard with the index `shard`, for a node that is alone.
+    pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
         Self {
-            books: Books::new(Issuer::new(&me, part), pending_max),
+            books: Books::new(Issuer::new(&me, shard), pending_max),
             cx: Context {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),

@@ -99,15 +99,15 @@ impl Fixture {
 
     /// The shard of b, which keeps `keys` keys that a owns. The key of the test is one of them.
     pub(super) fn keeper_of(keys: usize) -> Self {
-        let mut part = Self::of("b@h");
+        let mut shard = Self::of("b@h");
         let placement = Placement::of(&view(1, &["a@h", "b@h", "c@h"]));
         let names = (0..).map(|n| Key::new(Kind(1), format!("kept{n}")));
         let kept = names.filter(|key| placement.keepers(key, &id("a@h"), 1).eq([&id("b@h")]));
         for key in kept.take(keys) {
-            part.key = key;
-            part.put("a@h", 1, 1, "1");
+            shard.key = key;
+            shard.put("a@h", 1, 1, "1");
         }
-        part
+        shard
     }
 
     pub(super) fn in_view(me: &str, view: View, key: Key) -> Self {
@@ -251,10 +251,10 @@ impl Fixture {
 
     /// The owner of the key. One request has changed the state, and no keeper has acknowledged the new state.
     pub(super) fn owner_of_an_unacked_version() -> Self {
-        let mut part = Self::of("a@h");
-        part.ask(1, request(1));
-        part.ran("one", Some("1"));
-        part
+        let mut shard = Self::of("a@h");
+        shard.ask(1, request(1));
+        shard.ran("one", Some("1"));
+        shard
     }
 
     pub(super) fn rest(&mut self) -> Vec<Effect> {
@@ -285,12 +285,12 @@ impl Fixture {
 
     /// The third node of the ranking owns the key. Its keeper has the latest version.
     pub(super) fn idle_owner() -> Self {
-        let mut part = Self::of("c@h");
-        part.ask(1, request(1));
-        part.granted(0, "", 0);
-        part.ran("one", Some("1"));
-        part.acked("a@h", 1);
-        part
+        let mut shard = Self::of("c@h");
+        shard.ask(1, request(1));
+        shard.granted(0, "", 0);
+        shard.ran("one", Some("1"));
+        shard.acked("a@h", 1);
+        shard
     }
 }
 

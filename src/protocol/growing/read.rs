@@ -80,9 +80,9 @@ impl<'de> Reader<'de> {
 
     /// Reads `count` values.
     #[inline]
-    fn parts<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value, Error> {
+    fn elements<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value, Error> {
         self.is_last = false;
-        visitor.visit_seq(Parts {
+        visitor.visit_seq(ElementReader {
             reader: self,
             left: Some(count),
         })
@@ -98,18 +98,18 @@ impl<'de> Reader<'de> {
             rest: own,
             is_last: false,
         };
-        visitor.visit_seq(Parts { reader, left: None })
+        visitor.visit_seq(ElementReader { reader, left: None })
     }
 }
 
 /// The elements of a list, a tuple or a struct.
-struct Parts<'r, 'de> {
+struct ElementReader<'r, 'de> {
     reader: &'r mut Reader<'de>,
     /// How many elements are left. None: they continue to the end of the input.
     left: Option<usize>,
 }
 
-impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
+impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
 
     /// The next value. A field that an earlier release does not write is missing, and takes its default.
@@ -212,11 +212,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         if count > self.rest.len() {
             return Err(Error::Malformed);
         }
-        self.parts(count, visitor)
+        self.elements(count, visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        self.parts(len, visitor)
+        self.elements(len, visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -225,7 +225,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         len: usize,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.parts(len, visitor)
+        self.elements(len, visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -290,7 +290,7 @@ impl<'de> VariantAccess<'de> for &mut Reader<'de> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        self.parts(len, visitor)
+        self.elements(len, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(

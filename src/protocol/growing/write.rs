@@ -26,9 +26,9 @@ impl<'a> Writer<'a> {
     }
 
     /// Begins a compound value. None of its elements counts as ending the output.
-    fn parts(&mut self) -> Parts<'_, 'a> {
+    fn elements(&mut self) -> ElementWriter<'_, 'a> {
         self.is_last = false;
-        Parts {
+        ElementWriter {
             writer: self,
             length_at: None,
             left_out: 0,
@@ -36,14 +36,14 @@ impl<'a> Writer<'a> {
     }
 
     /// Begins a struct.
-    fn fields(&mut self) -> Parts<'_, 'a> {
+    fn fields(&mut self) -> ElementWriter<'_, 'a> {
         let length_at = (!self.is_last).then_some(self.to.len());
         if length_at.is_some() {
             self.to.push(0);
         }
-        Parts {
+        ElementWriter {
             length_at,
-            ..self.parts()
+            ..self.elements()
         }
     }
 }
@@ -103,7 +103,7 @@ pub fn with_length(
 }
 
 /// Serializes the elements of a list, a tuple or a struct.
-pub(super) struct Parts<'w, 'a> {
+pub(super) struct ElementWriter<'w, 'a> {
     writer: &'w mut Writer<'a>,
     /// The offset of the length prefix, if this is a struct that has one.
     length_at: Option<usize>,
@@ -111,9 +111,9 @@ pub(super) struct Parts<'w, 'a> {
     left_out: usize,
 }
 
-impl Parts<'_, '_> {
-    fn add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Error> {
-        part.serialize(&mut *self.writer)
+impl ElementWriter<'_, '_> {
+    fn add<T: Serialize + ?Sized>(&mut self, element: &T) -> Result<(), Error> {
+        element.serialize(&mut *self.writer)
     }
 
     /// Adds a field after skipped ones. If it produces any bytes, each skipped field is written
@@ -140,12 +140,12 @@ impl Parts<'_, '_> {
 
 macro_rules! lists {
     ($($kind:ident $add:ident,)*) => {$(
-        impl ser::$kind for Parts<'_, '_> {
+        impl ser::$kind for ElementWriter<'_, '_> {
             type Ok = ();
             type Error = Error;
 
-            fn $add<T: Serialize + ?Sized>(&mut self, part: &T) -> Result<(), Error> {
-                self.add(part)
+            fn $add<T: Serialize + ?Sized>(&mut self, element: &T) -> Result<(), Error> {
+                self.add(element)
             }
 
             fn end(self) -> Result<(), Error> {
@@ -164,7 +164,7 @@ lists! {
 
 macro_rules! structs {
     ($($kind:ident,)*) => {$(
-        impl ser::$kind for Parts<'_, '_> {
+        impl ser::$kind for ElementWriter<'_, '_> {
             type Ok = ();
             type Error = Error;
 
@@ -212,12 +212,12 @@ macro_rules! unsupported {
 impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     type Ok = ();
     type Error = Error;
-    type SerializeSeq = Parts<'w, 'a>;
-    type SerializeTuple = Parts<'w, 'a>;
-    type SerializeTupleStruct = Parts<'w, 'a>;
-    type SerializeTupleVariant = Parts<'w, 'a>;
-    type SerializeStruct = Parts<'w, 'a>;
-    type SerializeStructVariant = Parts<'w, 'a>;
+    type SerializeSeq = ElementWriter<'w, 'a>;
+    type SerializeTuple = ElementWriter<'w, 'a>;
+    type SerializeTupleStruct = ElementWriter<'w, 'a>;
+    type SerializeTupleVariant = ElementWriter<'w, 'a>;
+    type SerializeStruct = ElementWriter<'w, 'a>;
+    type SerializeStructVariant = ElementWriter<'w, 'a>;
     type SerializeMap = Impossible<(), Error>;
 
     numbers! {
@@ -263,7 +263,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
         self.to.push(1);
-        self.parts().add(value)
+        self.elements().add(value)
     }
 
     fn serialize_unit(self) -> Result<(), Error> {
@@ -298,18 +298,22 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         value.serialize(self)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<Parts<'w, 'a>, Error> {
+    fn serialize_seq(self, len: Option<usize>) -> Result<ElementWriter<'w, 'a>, Error> {
         let len = len.ok_or(Error::NoForm)?;
         number(len as u64, self.to);
-        Ok(self.parts())
+        Ok(self.elements())
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Parts<'w, 'a>, Error> {
-        Ok(self.parts())
+    fn serialize_tuple(self, _: usize) -> Result<ElementWriter<'w, 'a>, Error> {
+        Ok(self.elements())
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Parts<'w, 'a>, Error> {
-        Ok(self.parts())
+    fn serialize_tuple_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> Result<ElementWriter<'w, 'a>, Error> {
+        Ok(self.elements())
     }
 
     fn serialize_tuple_variant(
@@ -318,16 +322,16 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Parts<'w, 'a>, Error> {
+    ) -> Result<ElementWriter<'w, 'a>, Error> {
         number(index.into(), self.to);
-        Ok(self.parts())
+        Ok(self.elements())
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Impossible<(), Error>, Error> {
         Err(Error::NoForm)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Parts<'w, 'a>, Error> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<ElementWriter<'w, 'a>, Error> {
         Ok(self.fields())
     }
 
@@ -337,7 +341,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Parts<'w, 'a>, Error> {
+    ) -> Result<ElementWriter<'w, 'a>, Error> {
         number(index.into(), self.to);
         Ok(self.fields())
     }

@@ -290,7 +290,7 @@ impl Contacts {
     }
 
     /// Forgets a node that has announced that it will not return.
-    pub(super) fn part_with(&mut self, id: &NodeId) {
+    pub(super) fn remove_for_good(&mut self, id: &NodeId) {
         self.contacts.remove(&id.name);
         self.forget(id);
     }

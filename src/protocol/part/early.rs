@@ -156,7 +156,7 @@ impl Owned {
 mod tests {
     use super::super::super::view::View;
     use super::super::tests::{Pair, deliver, install, member};
-    use super::super::{Part, Settings};
+    use super::super::{Settings, Shard};
     use super::*;
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
             .engine()
             .view()
             .next(&[member("b@h").id], Some(&new), &[]);
-        let mut newcomer = Part::new(
+        let mut newcomer = Shard::new(
             new.id.clone(),
             View::alone(ClusterId(2), new),
             Settings::default(),

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_waits_for_other_parts_until_the_next_tick_at_most() {
+    fn a_copy_waits_for_other_shards_until_the_next_tick_at_most() {
         let mut pair = Pair::new();
         pair.change();
         assert!(frames(&mut pair, Once(false)).is_empty());
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_keeps_its_place_if_answers_fill_its_first_frame() {
+    fn a_shard_keeps_its_place_if_answers_fill_its_first_frame() {
         let mut pair = Pair::new();
         pair.change();
         let answer = Answer::Reply(vec![7; FRAME_BYTES].into());

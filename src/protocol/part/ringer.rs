@@ -103,14 +103,14 @@ mod tests {
     }
 
     #[test]
-    fn a_muted_part_rings_no_timer() {
+    fn a_shard_with_stopped_timers_fires_none() {
         let mut pair = timed();
         assert_eq!(pair.step(Input::Mute), []);
         assert_eq!(pair.step(DUE), []);
     }
 
     #[test]
-    fn after_a_loss_the_part_itself_waits_for_the_call_and_gives_it_up_in_time() {
+    fn after_a_loss_the_shard_itself_waits_for_the_call_and_gives_it_up_in_time() {
         let mut pair = timed();
         pair.owner.settings.patience_ticks = 3;
         let (lost, mut again) = (member("b@h").id, member("b@h"));

@@ -10,8 +10,8 @@ pub(super) const GEN: Epoch = Epoch(1);
 
 /// Two shards: the owner of one actor, which is also its home, and the actor's keeper.
 pub(super) struct Pair {
-    pub(super) owner: Part,
-    pub(super) keeper: Part,
+    pub(super) owner: Shard,
+    pub(super) keeper: Shard,
     pub(super) key: Key,
     pub(super) lease: Leased,
 }
@@ -20,13 +20,13 @@ pub(super) fn member(name: &str) -> Member {
     Member::new(NodeId::new(name, 1), "h:1")
 }
 
-pub(super) fn effects(part: &mut Part) -> Vec<Effect> {
-    std::iter::from_fn(|| part.next_effect()).collect()
+pub(super) fn effects(shard: &mut Shard) -> Vec<Effect> {
+    std::iter::from_fn(|| shard.next_effect()).collect()
 }
 
 /// Delivers the frames from one shard to another, and drops those for other nodes. Returns whether
 /// any were delivered.
-pub(super) fn deliver(from: &mut Part, to: &mut Part, lease: Leased) -> bool {
+pub(super) fn deliver(from: &mut Shard, to: &mut Shard, lease: Leased) -> bool {
     let (mut messages, mut any) = (Vec::new(), false);
     while let Some((peer, head)) = from.next_frame(&mut OpenLinks, &mut messages) {
         if *peer == to.me {
@@ -51,8 +51,8 @@ impl Pair {
             members: vec![member("a@h"), member("b@h")],
             ..View::alone(ClusterId(1), member("a@h"))
         };
-        let part = |name| Part::new(member(name).id, view.clone(), Settings::default());
-        let (owner, keeper) = (part("a@h"), part("b@h"));
+        let shard = |name| Shard::new(member(name).id, view.clone(), Settings::default());
+        let (owner, keeper) = (shard("a@h"), shard("b@h"));
         let mut keys = (0..100).map(|n| Key::new(Kind(1), n.to_string()));
         let key = keys.find(|key| owner.engine.has_authority(key));
         let mut pair = Self {
@@ -164,7 +164,7 @@ fn the_end_of_a_life_ends_all_waits_and_leaves_nothing_behind() {
     });
     let me = NodeId::new("a@h", 2);
     let view = View::alone(ClusterId(2), Member::new(me.clone(), "h:1"));
-    let new = Part::new(me.clone(), view.clone(), Settings::default());
+    let new = Shard::new(me.clone(), view.clone(), Settings::default());
     let unknown = Effect::Answer {
         token: 0,
         answer: Answer::Unknown,
@@ -177,7 +177,7 @@ fn the_end_of_a_life_ends_all_waits_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_part_without_suspects_passes_its_turn_on_once() {
+fn a_shard_with_nothing_on_probation_passes_its_turn_on_once() {
     let mut pair = Pair::new();
     assert_eq!(pair.step(Input::Calm(GEN)), [Effect::TurnOver(GEN)]);
     assert_eq!(pair.tick(), []);

@@ -59,9 +59,9 @@ pub struct Issuer {
 impl Issuer {
     /// The issuer of one shard of a node. A later incarnation of the node has greater ids, so that
     /// an actor need not remember each incarnation.
-    pub fn new(node: &NodeId, part: u16) -> Self {
+    pub fn new(node: &NodeId, shard: u16) -> Self {
         let name = node.name.as_str().as_bytes();
-        let issuer = xxhash_rust::xxh3::xxh3_128_with_seed(name, part.into());
+        let issuer = xxhash_rust::xxh3::xxh3_128_with_seed(name, shard.into());
         let issuer = issuer >> NUMBER_BITS << NUMBER_BITS;
         let life = RequestId(u128::from(node.incarnation) << COUNT_BITS).number();
         Self {

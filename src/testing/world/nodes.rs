@@ -1,4 +1,4 @@
-//! The simulated nodes and network: three to five nodes with one [`Part`] each, the frames between
+//! The simulated nodes and network: three to five nodes with one [`Shard`] each, the frames between
 //! them, and their views.
 //!
 //! The membership is reduced to what the shards observe of it: each view arrives with a delay, and
@@ -12,7 +12,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Progress;
 use crate::protocol::part::{
-    Arrived, Deadline, Effect, Input, Leased, OpenLinks, Part, Settings, TICK_MS,
+    Arrived, Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, TICK_MS,
 };
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
@@ -48,7 +48,7 @@ enum Event {
 pub(super) struct Nodes {
     port: Arc<Port>,
     settings: Settings,
-    parts: BTreeMap<NodeId, Part>,
+    shards: BTreeMap<NodeId, Shard>,
     view: View,
     /// The lost node. If it still has its shard, it is partitioned rather than dead.
     away: Option<NodeId>,
@@ -77,11 +77,11 @@ impl Nodes {
             planted,
             ..Settings::default()
         };
-        let part = |id: &NodeId| (id.clone(), Part::new(id.clone(), view.clone(), settings));
+        let shard = |id: &NodeId| (id.clone(), Shard::new(id.clone(), view.clone(), settings));
         Self {
             port: Arc::clone(port),
             settings,
-            parts: view.ids().map(part).collect(),
+            shards: view.ids().map(shard).collect(),
             view,
             away: None,
             last_ms: BTreeMap::new(),
@@ -93,46 +93,50 @@ impl Nodes {
     /// A random node that accepts calls. It may be partitioned.
     pub(super) fn any(&self) -> NodeId {
         let joined = self
-            .parts
+            .shards
             .iter()
-            .filter(|(_, part)| part.engine().view().cluster == self.view.cluster);
+            .filter(|(_, shard)| shard.engine().view().cluster == self.view.cluster);
         self.port.pick(&joined.collect::<Vec<_>>()).0.clone()
     }
 
     pub(super) fn runs(&self, id: &NodeId) -> bool {
-        self.parts.contains_key(id)
+        self.shards.contains_key(id)
     }
 
     /// Whether no node is lost, and the cluster has fully recovered from the last loss.
     pub(super) fn are_whole(&self) -> bool {
         self.away.is_none()
             && self.have_all_copies()
-            && !self.parts.values().any(|it| it.engine().has_suspects())
+            && !self.shards.values().any(|it| it.engine().has_suspects())
     }
 
     /// Whether a tick would do nothing but fire timers.
     pub(super) fn are_idle(&self) -> bool {
-        self.next_ms().is_none() && self.parts.values().all(Part::is_quiet) && self.are_whole()
+        self.next_ms().is_none() && self.shards.values().all(Shard::is_quiet) && self.are_whole()
     }
 
     /// The latest backup that this actor has written on this node.
     pub(super) fn backup_at(&self, (id, key): &Place) -> Option<&Blob> {
-        Some(self.parts.get(id)?.engine().owned_state(key)?.2)
+        Some(self.shards.get(id)?.engine().owned_state(key)?.2)
     }
 
     /// The latest backup of an actor on any node.
     pub(super) fn backup(&self, key: &Key) -> Option<&[u8]> {
-        let copies = self.parts.values().map(Part::engine).filter_map(|engine| {
-            let kept = || {
-                engine
-                    .record(key)
-                    .map(|(gen_, ver, data, ..)| (gen_, ver, data))
-            };
-            let owned = engine.owned_state(key);
-            owned
-                .map(|(gen_, ver, data)| (gen_, ver, &data[..]))
-                .or_else(kept)
-        });
+        let copies = self
+            .shards
+            .values()
+            .map(Shard::engine)
+            .filter_map(|engine| {
+                let kept = || {
+                    engine
+                        .record(key)
+                        .map(|(gen_, ver, data, ..)| (gen_, ver, data))
+                };
+                let owned = engine.owned_state(key);
+                owned
+                    .map(|(gen_, ver, data)| (gen_, ver, &data[..]))
+                    .or_else(kept)
+            });
         copies
             .max_by_key(|(gen_, ver, _)| (*gen_, *ver))
             .map(|(.., data)| data)
@@ -155,11 +159,11 @@ impl Nodes {
 
     /// Gives a shard an input. The caller must drain all notices before the next input.
     pub(super) fn step(&mut self, id: &NodeId, input: Input) {
-        self.drive(id, |part, lease| part.handle(lease, input));
+        self.drive(id, |shard, lease| shard.handle(lease, input));
     }
 
     pub(super) fn tick(&mut self, now_ms: u64) {
-        for id in self.parts.keys().cloned().collect::<Vec<_>>() {
+        for id in self.shards.keys().cloned().collect::<Vec<_>>() {
             self.step(&id, Input::Tick { now_ms });
         }
     }
@@ -187,8 +191,8 @@ impl Nodes {
                     head,
                     messages,
                 };
-                self.drive(&id, |part, lease| {
-                    part.take_in(lease, frame).expect("our own messages")
+                self.drive(&id, |shard, lease| {
+                    shard.take_in(lease, frame).expect("our own messages")
                 });
             }
             Event::Input(input) => self.step(&id, input),
@@ -222,16 +226,16 @@ impl Nodes {
         let life = self.view.epoch.0 + 1;
         let member = member(id.name.as_str(), life);
         let alone = View::alone(ClusterId(1_000 + life), member.clone());
-        self.parts.insert(
+        self.shards.insert(
             member.id.clone(),
-            Part::new(member.id.clone(), alone, self.settings),
+            Shard::new(member.id.clone(), alone, self.settings),
         );
         self.decide(self.view.next(&[], Some(&member), &[]));
         self.news.push_back((member.id, News::Returned));
     }
 
     fn end(&mut self, id: &NodeId) {
-        if self.parts.remove(id).is_some() {
+        if self.shards.remove(id).is_some() {
             self.news.push_back((id.clone(), News::Ended));
         }
     }
@@ -242,7 +246,7 @@ impl Nodes {
 
     fn have_all_copies(&self) -> bool {
         self.view.ids().all(|id| {
-            let engine = self.parts.get(id).map(Part::engine);
+            let engine = self.shards.get(id).map(Shard::engine);
             engine.is_some_and(|it| it.epoch() == self.view.epoch && it.is_complete())
         })
     }
@@ -266,13 +270,16 @@ impl Nodes {
     /// Gives a shard an input or a frame, takes its effects, and sends its frames. Both are sorted
     /// for determinism: their order can follow that of the shard's hash table, which another
     /// release of that library may change.
-    fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Part, Leased)) {
-        let Some(part) = self.parts.get_mut(id) else {
+    fn drive(&mut self, id: &NodeId, give: impl FnOnce(&mut Shard, Leased)) {
+        let Some(shard) = self.shards.get_mut(id) else {
             return;
         };
-        give(part, Leased::of(&self.view, self.away.as_ref() != Some(id)));
+        give(
+            shard,
+            Leased::of(&self.view, self.away.as_ref() != Some(id)),
+        );
         let mut inputs = Vec::new();
-        let mut effects: Vec<Effect> = std::iter::from_fn(|| part.next_effect()).collect();
+        let mut effects: Vec<Effect> = std::iter::from_fn(|| shard.next_effect()).collect();
         effects.sort_by(|a, b| subject(a).cmp(&subject(b)));
         for effect in effects {
             match effect {
@@ -281,9 +288,9 @@ impl Nodes {
                 effect => self.news.push_back((id.clone(), News::Effect(effect))),
             }
         }
-        let (mut frame, cluster) = (Frame::default(), part.engine().view().cluster);
+        let (mut frame, cluster) = (Frame::default(), shard.engine().view().cluster);
         let mut frames = Vec::new();
-        while let Some((to, head)) = part.next_frame(&mut OpenLinks, &mut frame) {
+        while let Some((to, head)) = shard.next_frame(&mut OpenLinks, &mut frame) {
             frames.push((to.clone(), frame.finish(cluster, head)));
         }
         frames.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -295,7 +302,7 @@ impl Nodes {
             self.events
                 .add(*last_ms, (to, Event::Frame { from, bytes }));
         }
-        if part.next_deadline() == Deadline::Now {
+        if shard.next_deadline() == Deadline::Now {
             inputs.push(Input::Heal);
         }
         inputs.into_iter().for_each(|input| self.soon(id, input));

@@ -122,7 +122,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     }];
     let next = Some(Cursor {
         cluster: 1 << 60,
-        part: 3,
+        shard: 3,
         from: 1 << 61,
     });
     let why = || "why".to_owned();

@@ -14,7 +14,7 @@ use crate::protocol::disks::Folder;
 use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{Greeting, Role, Terms};
-use crate::protocol::part::{Arrived, Leased, OpenLinks, Part, Settings};
+use crate::protocol::part::{Arrived, Leased, OpenLinks, Settings, Shard};
 use crate::protocol::ring::Ring;
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
@@ -244,7 +244,7 @@ fn a_new_kind_of_request_is_refused_by_its_token() {
 
 /// The messages of a shard.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-enum ToPart {
+enum ToShard {
     _Claim,
     _OwnerIs,
     _Grant,
@@ -312,7 +312,7 @@ fn a_call_may_wait_for_the_disks() {
             ..Request::default()
         },
     };
-    let new = |waits_for_disks| ToPart::Forward {
+    let new = |waits_for_disks| ToShard::Forward {
         key: key.clone(),
         token: 9,
         request: SureRequest {
@@ -327,12 +327,12 @@ fn a_call_may_wait_for_the_disks() {
         },
     };
     assert_eq!(read::<_, Msg>(&new(true)), old);
-    assert_eq!(read::<_, ToPart>(&old), new(false));
+    assert_eq!(read::<_, ToShard>(&old), new(false));
 }
 
 #[test]
 fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
-    let reply = |answer| ToPart::Reply {
+    let reply = |answer| ToShard::Reply {
         token: 9,
         answer,
         took_us: 70,
@@ -383,7 +383,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
         members: vec![member("a@h"), member("b@h")],
         ..View::alone(ClusterId(1), member("a@h"))
     };
-    let mut part = Part::new(keeper, view, Settings::default());
+    let mut shard = Shard::new(keeper, view, Settings::default());
     let key = |name: &str| Key::new(Kind::of("player"), name);
     let mut frame = Frame::default();
     let put = |frame: &mut Frame, name: &str| {
@@ -414,7 +414,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
     let bytes = frame.finish(ClusterId(1), head);
 
     let (cluster, head, messages) = read_frame(&bytes).expect("a frame");
-    let read = part.take_in(
+    let read = shard.take_in(
         Leased::NO,
         Arrived {
             from: &owner,
@@ -425,14 +425,14 @@ fn of_a_frame_with_new_messages_all_others_count() {
     );
     assert_eq!(read, Ok(()));
     for name in ["one", "two"] {
-        assert!(part.engine().record(&key(name)).is_some(), "{name}");
+        assert!(shard.engine().record(&key(name)).is_some(), "{name}");
     }
-    let refused = part.queued_answers().filter_map(|(_, msg)| match msg {
+    let refused = shard.queued_answers().filter_map(|(_, msg)| match msg {
         Msg::NotKnown(what) => Some((what.kind, what.token)),
         _ => None,
     });
     assert!(refused.eq([(60, 7), (61, 8)]));
-    let answer = part.next_frame(&mut OpenLinks, &mut frame);
+    let answer = shard.next_frame(&mut OpenLinks, &mut frame);
     let taken = answer
         .and_then(|(_, head)| head.taken)
         .expect("an acknowledgement");

@@ -125,7 +125,7 @@ fn request() -> Request {
 }
 
 /// The messages of the shards, with the names under which they are recorded.
-pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
+pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
     let (gen_, ver, token, data) = (Epoch(300), 70_000, 9, Blob::from(b"state"));
     let reply = |answer| Msg::Reply { token, answer };
     let report = |report| Msg::Report {
@@ -370,8 +370,8 @@ pub(super) fn of_parts() -> Vec<(&'static str, Msg)> {
 }
 
 #[test]
-fn the_messages_of_the_parts_are_read_and_written_as_recorded() {
-    let samples = of_parts();
+fn the_messages_of_the_shards_are_read_and_written_as_recorded() {
+    let samples = of_shards();
     check_growing("parts", &samples);
     check_whole(&samples);
     let answers = samples.into_iter().filter_map(|(name, msg)| match msg {

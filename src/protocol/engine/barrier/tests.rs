@@ -5,48 +5,48 @@ use crate::protocol::engine::{Effect, Input, Msg, Progress};
 
 #[test]
 fn a_node_without_peers_answers_nobody_and_its_barrier_completes() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    let effects = part.step(Input::Install(view(2, &["a@h"])));
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    let effects = shard.step(Input::Install(view(2, &["a@h"])));
     assert!(has_progress(&effects, Progress::Complete));
-    assert_eq!(answers(&part.step(Input::Tick)), []);
+    assert_eq!(answers(&shard.step(Input::Tick)), []);
     // A new node must get a copy before the client gets the answer.
     assert_eq!(
-        puts(&part.step(Input::Install(view(3, &["a@h", "c@h"])))),
+        puts(&shard.step(Input::Install(view(3, &["a@h", "c@h"])))),
         ["c@h"]
     );
-    assert_eq!(answers(&part.acked("c@h", 1)), [reply(1, "one")]);
+    assert_eq!(answers(&shard.acked("c@h", 1)), [reply(1, "one")]);
 }
 
 #[test]
 fn records_are_dropped_only_when_the_barrier_completes() {
     let names = ["d@h", "a@h", "b@h", "c@h"];
     let key = ranked(&names);
-    let mut part = Fixture::in_view("b@h", view(1, &["a@h", "b@h", "c@h"]), key.clone());
-    part.put("a@h", 1, 1, "1");
-    part.step(Input::Install(view(2, &names)));
-    assert!(part.engine.record(&key).is_some());
-    part.done_by(&["a@h", "c@h"]);
-    assert!(part.engine.record(&key).is_some());
-    part.done_by(&["d@h"]);
-    assert_eq!(part.engine.record(&key), None);
+    let mut shard = Fixture::in_view("b@h", view(1, &["a@h", "b@h", "c@h"]), key.clone());
+    shard.put("a@h", 1, 1, "1");
+    shard.step(Input::Install(view(2, &names)));
+    assert!(shard.engine.record(&key).is_some());
+    shard.done_by(&["a@h", "c@h"]);
+    assert!(shard.engine.record(&key).is_some());
+    shard.done_by(&["d@h"]);
+    assert_eq!(shard.engine.record(&key), None);
 }
 
 #[test]
 fn a_sync_waits_for_the_version_at_install_and_no_later_one() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.step(Input::Install(view(2, &["a@h", "c@h"])));
-    part.ask(2, request(2));
-    part.ran("two", Some("2"));
-    assert!(!part.engine.done_sent());
-    let effects = part.acked("c@h", 1);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.step(Input::Install(view(2, &["a@h", "c@h"])));
+    shard.ask(2, request(2));
+    shard.ran("two", Some("2"));
+    assert!(!shard.engine.done_sent());
+    let effects = shard.acked("c@h", 1);
     assert!(has_progress(&effects, Progress::Sent));
     assert_eq!(answers(&effects), [reply(1, "one")]);
 }
 
 #[test]
 fn a_done_is_said_again_until_it_is_heard() {
-    let mut part = Fixture::of("b@h");
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let mut shard = Fixture::of("b@h");
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     assert_eq!(
         sent_to("a@h", &effects),
         [&Msg::Done {
@@ -54,10 +54,10 @@ fn a_done_is_said_again_until_it_is_heard() {
             clean: true
         }]
     );
-    part.done_by(&["a@h", "c@h"]);
-    assert!(part.engine.is_complete());
+    shard.done_by(&["a@h", "c@h"]);
+    assert!(shard.engine.is_complete());
     // A member that has not received this node's `Done` reports that, and gets a retransmission.
-    let effects = part.hear(
+    let effects = shard.hear(
         "a@h",
         Msg::Done {
             heard: false,
@@ -75,7 +75,7 @@ fn a_done_is_said_again_until_it_is_heard() {
         }]
     );
     assert_eq!(
-        part.hear(
+        shard.hear(
             "a@h",
             Msg::Done {
                 heard: true,
@@ -88,11 +88,11 @@ fn a_done_is_said_again_until_it_is_heard() {
 
 #[test]
 fn the_barrier_waits_for_what_this_node_owns_since() {
-    let mut part = Fixture::of("a@h");
-    part.put("c@h", 1, 4, "4");
-    part.step(Input::Install(view(2, &["a@h", "b@h"])));
-    part.ask(1, request(1));
-    assert!(!part.engine.done_sent());
-    part.acked("b@h", 4);
-    assert!(part.engine.done_sent());
+    let mut shard = Fixture::of("a@h");
+    shard.put("c@h", 1, 4, "4");
+    shard.step(Input::Install(view(2, &["a@h", "b@h"])));
+    shard.ask(1, request(1));
+    assert!(!shard.engine.done_sent());
+    shard.acked("b@h", 4);
+    assert!(shard.engine.done_sent());
 }

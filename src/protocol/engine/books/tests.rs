@@ -5,10 +5,10 @@ use crate::protocol::engine::{Answer, Effect, Input, Msg};
 
 #[test]
 fn a_request_that_may_have_run_is_never_called_refused() {
-    let mut part = Fixture::of("c@h");
-    part.ask(7, request(1));
-    let key = part.key.clone();
-    part.hear(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(7, request(1));
+    let key = shard.key.clone();
+    shard.hear(
         "a@h",
         Msg::OwnerIs {
             key: key.clone(),
@@ -16,28 +16,28 @@ fn a_request_that_may_have_run_is_never_called_refused() {
         },
     );
     // The answer to request 7 is lost with the owner. Then this node stops serving.
-    part.step(Input::Install(view(2, &["a@h", "c@h"])));
-    part.ask(8, request(2));
-    let refused = answers(&part.step(Input::Refuse));
+    shard.step(Input::Install(view(2, &["a@h", "c@h"])));
+    shard.ask(8, request(2));
+    let refused = answers(&shard.step(Input::Refuse));
     assert_eq!(refused, [(8, Answer::NotServing)]);
-    part.step(Input::Install(view(3, &["c@h"])));
-    let alone = answers(&part.step(Input::Refuse));
+    shard.step(Input::Install(view(3, &["c@h"])));
+    let alone = answers(&shard.step(Input::Refuse));
     assert_eq!(alone, [(7, Answer::Unknown)]);
 }
 
 #[test]
 fn a_request_that_was_sent_twice_is_not_called_overloaded() {
-    let mut part = Fixture::of("c@h");
-    part.ask(7, request(1));
-    let key = part.key.clone();
-    part.hear(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(7, request(1));
+    let key = shard.key.clone();
+    shard.hear(
         "a@h",
         Msg::OwnerIs {
             key,
             owner: id("b@h"),
         },
     );
-    let again: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
+    let again: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
     assert!(matches!(
         sent_to("b@h", &again)[..],
         [Msg::Forward { .. }, ..]
@@ -47,17 +47,17 @@ fn a_request_that_was_sent_twice_is_not_called_overloaded() {
         answer: Answer::Overloaded,
     };
     assert_eq!(
-        answers(&part.hear("b@h", overloaded)),
+        answers(&shard.hear("b@h", overloaded)),
         [(7, Answer::Unknown)]
     );
 }
 
 #[test]
 fn a_request_that_was_sent_once_may_be_called_overloaded() {
-    let mut part = Fixture::of("c@h");
-    part.ask(7, request(1));
-    let key = part.key.clone();
-    part.hear(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(7, request(1));
+    let key = shard.key.clone();
+    shard.hear(
         "a@h",
         Msg::OwnerIs {
             key,
@@ -69,22 +69,22 @@ fn a_request_that_was_sent_once_may_be_called_overloaded() {
         answer: Answer::Overloaded,
     };
     assert_eq!(
-        answers(&part.hear("b@h", overloaded)),
+        answers(&shard.hear("b@h", overloaded)),
         [(7, Answer::Overloaded)]
     );
 }
 
 #[test]
-fn a_part_that_ends_tells_which_requests_may_have_been_carried_out() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.ask(2, request(2));
-    let mut tokens = part.engine.dissolve();
+fn a_shard_that_ends_tells_which_requests_may_have_been_carried_out() {
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.ask(2, request(2));
+    let mut tokens = shard.engine.dissolve();
     tokens.sort_unstable();
     assert_eq!(tokens, [(1, true), (2, false)]);
 }
 
 #[test]
-fn a_part_that_turns_requests_away_forgets_them() {
+fn a_shard_that_turns_requests_away_forgets_them() {
     let mut other = Fixture::of("c@h");
     other.ask(1, request(1));
     let key = other.key.clone();

@@ -64,60 +64,60 @@ fn counting() -> Selection {
 
 #[test]
 fn keys_are_listed_when_all_members_have_answered_in_one_view() {
-    let (mut part, all) = (Fixture::of("a@h"), Selection::default());
-    part.put("b@h", 1, 1, "1");
+    let (mut shard, all) = (Fixture::of("a@h"), Selection::default());
+    shard.put("b@h", 1, 1, "1");
     let nothing = answer(END, &[], Some(0));
-    part.step(list(&all));
-    assert_eq!(part.hear("b@h", nothing.clone()), []);
-    part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-    part.done_by(&["b@h", "c@h"]);
-    assert_eq!(part.hear("c@h", nothing.clone()), []);
-    assert_eq!(part.step(Input::Tick), to_b(question(END, &all)));
+    shard.step(list(&all));
+    assert_eq!(shard.hear("b@h", nothing.clone()), []);
+    shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    shard.done_by(&["b@h", "c@h"]);
+    assert_eq!(shard.hear("c@h", nothing.clone()), []);
+    assert_eq!(shard.step(Input::Tick), to_b(question(END, &all)));
     assert_eq!(
-        part.hear("b@h", nothing),
-        listed(END, &[part.key.name()], 1)
+        shard.hear("b@h", nothing),
+        listed(END, &[shard.key.name()], 1)
     );
 }
 
 #[test]
 fn no_name_travels_for_a_count() {
-    let mut part = Fixture::of("a@h");
-    part.put("b@h", 1, 1, "1");
+    let mut shard = Fixture::of("a@h");
+    shard.put("b@h", 1, 1, "1");
     assert_eq!(
-        part.hear("b@h", question(END, &counting())),
+        shard.hear("b@h", question(END, &counting())),
         to_b(answer(END, &[], Some(1)))
     );
 }
 
 #[test]
 fn only_counts_of_one_range_are_added() {
-    let mut part = Fixture::of("a@h");
-    part.step(list(&counting()));
+    let mut shard = Fixture::of("a@h");
+    shard.step(list(&counting()));
     let of_all = answer(END, &[], Some(100));
-    part.hear("b@h", of_all.clone());
+    shard.hear("b@h", of_all.clone());
     assert_eq!(
-        part.hear("c@h", answer(500, &[], Some(3))),
+        shard.hear("c@h", answer(500, &[], Some(3))),
         to_b(question(500, &counting()))
     );
-    assert_eq!(part.hear("b@h", of_all), []);
+    assert_eq!(shard.hear("b@h", of_all), []);
     assert_eq!(
-        part.hear("b@h", answer(500, &[], Some(4))),
+        shard.hear("b@h", answer(500, &[], Some(4))),
         listed(500, &[], 7)
     );
 }
 
 #[test]
 fn the_node_that_lists_selects_for_a_member_of_the_release_before() {
-    let mut part = Fixture::of("a@h");
-    part.step(list(&Selection {
+    let mut shard = Fixture::of("a@h");
+    shard.step(list(&Selection {
         prefix: "a".to_owned(),
         after: "a1".to_owned(),
         most: Some(1),
         backups: false,
     }));
-    part.hear("b@h", answer(END, &["a4", "b1", "a1", "a2"], None));
+    shard.hear("b@h", answer(END, &["a4", "b1", "a1", "a2"], None));
     assert_eq!(
-        part.hear("c@h", answer(END, &["a3"], Some(5))),
+        shard.hear("c@h", answer(END, &["a3"], Some(5))),
         listed(END, &["a2"], 7)
     );
 }
@@ -133,11 +133,11 @@ fn backups_are_listed_only_if_each_member_sends_them() {
         (answer(END, &[], Some(0)), None),
         (answer(END, &[], None), None),
     ] {
-        let mut part = Fixture::of("a@h");
-        part.put("b@h", 1, 1, "1");
-        part.step(list(&Selection::backups()));
-        part.hear("b@h", none.clone());
-        let [Effect::Listed { page, .. }] = &part.hear("c@h", of_c)[..] else {
+        let mut shard = Fixture::of("a@h");
+        shard.put("b@h", 1, 1, "1");
+        shard.step(list(&Selection::backups()));
+        shard.hear("b@h", none.clone());
+        let [Effect::Listed { page, .. }] = &shard.hear("c@h", of_c)[..] else {
             panic!("all have answered");
         };
         assert_eq!(page.backups.as_ref().map(Vec::len), count);
@@ -174,11 +174,13 @@ fn large_backups_shorten_their_range_but_never_to_nothing() {
 fn a_home_lists_nothing_before_its_barrier() {
     use crate::protocol::defect::{Defect, Planted};
     for (planted, answers) in [(Planted::NONE, 0), (Defect::ListBeforeBarrier.into(), 1)] {
-        let mut part = Fixture::of("a@h");
-        part.engine.plant(planted);
-        part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        let mut shard = Fixture::of("a@h");
+        shard.engine.plant(planted);
+        shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
         assert_eq!(
-            part.hear("b@h", question(END, &Selection::backups())).len(),
+            shard
+                .hear("b@h", question(END, &Selection::backups()))
+                .len(),
             answers
         );
     }
@@ -186,8 +188,8 @@ fn a_home_lists_nothing_before_its_barrier() {
 
 #[test]
 fn a_member_whose_backups_are_long_under_way_is_asked_again_ever_more_rarely() {
-    let mut part = Fixture::of("a@h");
-    part.step(list(&Selection::backups()));
+    let mut shard = Fixture::of("a@h");
+    shard.step(list(&Selection::backups()));
     let is_question = |effect: &Effect| {
         matches!(
             effect,
@@ -197,7 +199,7 @@ fn a_member_whose_backups_are_long_under_way_is_asked_again_ever_more_rarely() {
             }
         )
     };
-    let asks = |_: &u64| part.step(Input::Tick).iter().any(is_question);
+    let asks = |_: &u64| shard.step(Input::Tick).iter().any(is_question);
     assert_eq!(
         (1..90).filter(asks).collect::<Vec<_>>(),
         [5, 10, 20, 40, 80]

@@ -6,27 +6,27 @@ use crate::protocol::types::Epoch;
 
 #[test]
 fn numbers_that_cannot_be_are_not_believed() {
-    let mut part = Fixture::of("b@h");
+    let mut shard = Fixture::of("b@h");
     assert!(matches!(
-        part.put("a@h", 2, 1, "1")[..],
+        shard.put("a@h", 2, 1, "1")[..],
         [Effect::Refused { .. }]
     ));
     assert!(matches!(
-        part.put("a@h", 1, u64::MAX, "1")[..],
+        shard.put("a@h", 1, u64::MAX, "1")[..],
         [Effect::Refused { .. }]
     ));
-    assert_eq!(part.engine.record(&part.key), None);
+    assert_eq!(shard.engine.record(&shard.key), None);
 }
 
 #[test]
 fn a_message_of_an_earlier_epoch_is_answered_with_the_view() {
-    let mut part = Fixture::of("b@h");
-    part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let mut shard = Fixture::of("b@h");
+    shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let msg = Msg::Claim {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         rests: 0,
     };
-    let effects = part.step(Input::Message {
+    let effects = shard.step(Input::Message {
         from: id("a@h"),
         epoch: Epoch(1),
         msg,
@@ -36,30 +36,30 @@ fn a_message_of_an_earlier_epoch_is_answered_with_the_view() {
 
 #[test]
 fn an_evicted_node_is_shown_the_view() {
-    let mut part = Fixture::of("b@h");
-    part.step(Input::Install(view(2, &["b@h", "c@h"])));
-    let effects = part.put("a@h", 1, 1, "1");
+    let mut shard = Fixture::of("b@h");
+    shard.step(Input::Install(view(2, &["b@h", "c@h"])));
+    let effects = shard.put("a@h", 1, 1, "1");
     assert_eq!(effects, [Effect::ShowView(id("a@h"))]);
 }
 
 #[test]
 fn a_refusal_says_what_arrived_and_what_was_expected() {
-    let mut part = Fixture::of("c@h");
-    let key = part.key.clone();
+    let mut shard = Fixture::of("c@h");
+    let key = shard.key.clone();
     assert_eq!(
-        refusal(&part.put("a@h", 41, 1, "1")),
+        refusal(&shard.put("a@h", 41, 1, "1")),
         format!(
             "got a Put of {key:?} with generation 41; expected at most 1, the epoch of the view"
         )
     );
     assert_eq!(
-        refusal(&part.hear("b@h", Msg::Full { key: key.clone() })),
+        refusal(&shard.hear("b@h", Msg::Full { key: key.clone() })),
         format!(
             "got a Full of {key:?} from b@h#1; expected it from a@h#1, the home of the key in epoch 1"
         )
     );
     assert_eq!(
-        refusal(&part.hear("b@h", part.hold(1, 1, "1"))),
+        refusal(&shard.hear("b@h", shard.hold(1, 1, "1"))),
         format!(
             "got a Hold of {key:?} at c@h#1; expected it at one of [a@h#1, b@h#1], which keep the record in epoch 1"
         )

@@ -7,8 +7,8 @@ use crate::protocol::types::Epoch;
 
 #[test]
 fn a_home_with_authority_owns_what_nobody_owns() {
-    let mut part = Fixture::of("a@h");
-    let effects = part.ask(1, request(1));
+    let mut shard = Fixture::of("a@h");
+    let effects = shard.ask(1, request(1));
     assert_eq!(starts(&effects), [&Blob::EMPTY]);
     assert_eq!(puts(&effects), ["b@h"]);
     assert_eq!(runs(&effects), 1);
@@ -50,36 +50,36 @@ fn a_type_that_nobody_hosts_is_refused_until_somebody_does() {
 
 #[test]
 fn an_unconfirmed_grant_is_not_given_to_another() {
-    let mut part = Fixture::of("a@h");
-    part.claimed("b@h");
+    let mut shard = Fixture::of("a@h");
+    shard.claimed("b@h");
     let owner_is = Msg::OwnerIs {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         owner: id("b@h"),
     };
-    assert_eq!(sent_to("c@h", &part.claimed("c@h")), [&owner_is]);
+    assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&owner_is]);
 }
 
 #[test]
 fn a_lost_grant_is_given_again_to_the_same_node() {
-    let mut part = Fixture::of("a@h");
-    let first = part.claimed("b@h");
+    let mut shard = Fixture::of("a@h");
+    let first = shard.claimed("b@h");
     assert!(matches!(sent_to("b@h", &first)[..], [Msg::Grant { .. }]));
-    assert_eq!(part.claimed("b@h"), first);
+    assert_eq!(shard.claimed("b@h"), first);
 }
 
 #[test]
 fn an_old_claim_of_a_confirmed_owner_is_ignored() {
-    let mut part = Fixture::of("a@h");
-    part.claimed("b@h");
-    part.put("b@h", 1, 1, "1");
-    assert_eq!(part.claimed("b@h"), []);
+    let mut shard = Fixture::of("a@h");
+    shard.claimed("b@h");
+    shard.put("b@h", 1, 1, "1");
+    assert_eq!(shard.claimed("b@h"), []);
 }
 
 #[test]
 fn the_home_forwards_to_the_owner_that_it_knows() {
-    let mut part = Fixture::of("a@h");
-    part.put("b@h", 1, 1, "1");
-    let effects = part.ask(1, request(1));
+    let mut shard = Fixture::of("a@h");
+    shard.put("b@h", 1, 1, "1");
+    let effects = shard.ask(1, request(1));
     assert!(matches!(
         sent_to("b@h", &effects)[..],
         [Msg::Forward { .. }]
@@ -88,11 +88,11 @@ fn the_home_forwards_to_the_owner_that_it_knows() {
 
 #[test]
 fn a_claim_before_the_barrier_is_answered_after_it() {
-    let mut part = Fixture::of("b@h");
-    part.step(Input::Install(view(2, &["b@h", "c@h"])));
-    assert_eq!(grants(&part.claimed("c@h")), 0);
-    assert_eq!(grants(&part.claimed("c@h")), 0);
-    assert_eq!(grants(&part.done_by(&["c@h"])), 1);
+    let mut shard = Fixture::of("b@h");
+    shard.step(Input::Install(view(2, &["b@h", "c@h"])));
+    assert_eq!(grants(&shard.claimed("c@h")), 0);
+    assert_eq!(grants(&shard.claimed("c@h")), 0);
+    assert_eq!(grants(&shard.done_by(&["c@h"])), 1);
 }
 
 /// Existing actors keep working. Only the home refuses a new actor, since only the home knows that
@@ -100,9 +100,9 @@ fn a_claim_before_the_barrier_is_answered_after_it() {
 #[test]
 fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
     let full = |me| {
-        let mut part = Fixture::of(me);
-        part.engine = part.engine.with_servers_max(0);
-        part
+        let mut shard = Fixture::of(me);
+        shard.engine = shard.engine.with_servers_max(0);
+        shard
     };
     let mut home = full("a@h");
     let refused = Effect::Answer {

@@ -8,7 +8,7 @@ use crate::protocol::types::RequestId;
 #[test]
 fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
     for (again, has_id) in [(false, true), (true, false)] {
-        let mut part = Fixture::of("b@h");
+        let mut shard = Fixture::of("b@h");
         let request = Request {
             payload: Blob::from(&[7; 20]),
             once: true,
@@ -16,7 +16,7 @@ fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
             again,
             ..request(7)
         };
-        let effects = part.ask_with(Some("c@h"), 1, request);
+        let effects = shard.ask_with(Some("c@h"), 1, request);
         let [Msg::Forward { request, .. }] = sent_to("c@h", &effects)[..] else {
             panic!("{effects:?}");
         };
@@ -31,8 +31,8 @@ fn a_request_that_was_handled_before_gets_no_new_id_on_its_way() {
 
 #[test]
 fn a_forwarded_request_has_an_id() {
-    let mut part = Fixture::of("c@h");
-    part.ask(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(
         1,
         Request {
             id: None,
@@ -42,8 +42,8 @@ fn a_forwarded_request_has_an_id() {
             ..Request::default()
         },
     );
-    let key = part.key.clone();
-    let effects = part.hear(
+    let key = shard.key.clone();
+    let effects = shard.hear(
         "a@h",
         Msg::OwnerIs {
             key,
@@ -66,18 +66,18 @@ fn a_forwarded_request_has_an_id() {
         id: None,
         ..request(5)
     };
-    let forward = part.forward(5, without);
-    let effects = part.hear("b@h", forward);
+    let forward = shard.forward(5, without);
+    let effects = shard.hear("b@h", forward);
     assert!(matches!(effects[..], [Effect::Refused { .. }]));
 }
 
 /// Makes the shard forward a request without an id to b. Returns the span of the forwarded request.
-fn forwarded_span(part: &mut Fixture, token: u64) -> u16 {
+fn forwarded_span(shard: &mut Fixture, token: u64) -> u16 {
     let without = Request {
         id: None,
         ..request(0)
     };
-    let effects = part.ask_with(Some("b@h"), token, without);
+    let effects = shard.ask_with(Some("b@h"), token, without);
     match sent_to("b@h", &effects)[..] {
         [Msg::Forward { request, .. }] => request.span,
         _ => panic!("it is not forwarded: {effects:?}"),
@@ -86,22 +86,22 @@ fn forwarded_span(part: &mut Fixture, token: u64) -> u16 {
 
 #[test]
 fn a_node_says_how_far_back_what_it_forwarded_is_not_over() {
-    let mut part = Fixture::of("c@h");
+    let mut shard = Fixture::of("c@h");
     let answer = |token| Msg::Reply {
         token,
         answer: Answer::Reply(data("x")),
     };
-    assert_eq!(forwarded_span(&mut part, 11), 1);
-    assert_eq!(forwarded_span(&mut part, 12), 2);
-    part.hear("b@h", answer(2));
-    assert_eq!(forwarded_span(&mut part, 13), 3, "the first is open");
-    part.hear("b@h", answer(1));
-    assert_eq!(forwarded_span(&mut part, 14), 2, "the third is");
-    let key = part.key.clone();
-    part.step(Input::Cancel { key, token: 13 });
-    assert_eq!(forwarded_span(&mut part, 15), 2, "it was given up");
+    assert_eq!(forwarded_span(&mut shard, 11), 1);
+    assert_eq!(forwarded_span(&mut shard, 12), 2);
+    shard.hear("b@h", answer(2));
+    assert_eq!(forwarded_span(&mut shard, 13), 3, "the first is open");
+    shard.hear("b@h", answer(1));
+    assert_eq!(forwarded_span(&mut shard, 14), 2, "the third is");
+    let key = shard.key.clone();
+    shard.step(Input::Cancel { key, token: 13 });
+    assert_eq!(forwarded_span(&mut shard, 15), 2, "it was given up");
     // Under a new view, the requests are forwarded again with the same spans.
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let spans: Vec<u16> = sent_to("b@h", &effects)
         .into_iter()
         .filter_map(|msg| match msg {
@@ -155,10 +155,10 @@ fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
 
 #[test]
 fn only_the_node_that_was_asked_answers_a_forwarded_request() {
-    let mut part = Fixture::of("c@h");
-    part.ask(7, request(1));
-    let key = part.key.clone();
-    part.hear(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(7, request(1));
+    let key = shard.key.clone();
+    shard.hear(
         "a@h",
         Msg::OwnerIs {
             key,
@@ -169,9 +169,12 @@ fn only_the_node_that_was_asked_answers_a_forwarded_request() {
         token: 1,
         answer: Answer::Reply(data(text)),
     };
-    assert_eq!(part.hear("a@h", answer("forged")), []);
-    assert_eq!(answers(&part.hear("b@h", answer("one"))), [reply(7, "one")]);
-    assert_eq!(part.hear("b@h", answer("again")), []);
+    assert_eq!(shard.hear("a@h", answer("forged")), []);
+    assert_eq!(
+        answers(&shard.hear("b@h", answer("one"))),
+        [reply(7, "one")]
+    );
+    assert_eq!(shard.hear("b@h", answer("again")), []);
 }
 
 /// The owner usually stays the same in a new view, so this node need not ask a home that has just joined.
@@ -181,9 +184,9 @@ fn what_is_forwarded_goes_there_again_under_a_new_view() {
         let sent = sent_to("a@h", effects).into_iter();
         sent.filter(|msg| matches!(msg, Msg::Claim { .. })).count()
     };
-    let mut part = Fixture::of("c@h");
-    part.ask_with(Some("b@h"), 1, request(1));
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let mut shard = Fixture::of("c@h");
+    shard.ask_with(Some("b@h"), 1, request(1));
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     assert_eq!(claims(&effects), 0);
     let again = |msg: &&Msg| matches!(msg, Msg::Forward { request, .. } if request.again);
     assert!(sent_to("b@h", &effects).iter().any(again));
@@ -203,13 +206,13 @@ fn forwarded_to(node: &str, effects: &[Effect]) -> Vec<u64> {
 
 /// Node c with two requests in flight to a, which has redirected the first one to `owner`.
 fn redirected(owner: &str) -> Fixture {
-    let mut part = Fixture::of("c@h");
+    let mut shard = Fixture::of("c@h");
     for token in [11, 12] {
-        part.ask_with(Some("a@h"), token, request(token.into()));
+        shard.ask_with(Some("a@h"), token, request(token.into()));
     }
-    assert_eq!(part.hear("a@h", elsewhere(1, owner)), []);
-    assert_eq!(part.ask_with(Some("b@h"), 13, request(13)), []);
-    part
+    assert_eq!(shard.hear("a@h", elsewhere(1, owner)), []);
+    assert_eq!(shard.ask_with(Some("b@h"), 13, request(13)), []);
+    shard
 }
 
 fn elsewhere(token: u64, owner: &str) -> Msg {
@@ -227,18 +230,18 @@ fn requests_go_to_a_new_owner_in_their_order_when_none_is_in_flight() {
     let effects = redirected("b@h").hear("a@h", Msg::Reply { token, answer });
     assert_eq!(forwarded_to("b@h", &effects), [1, 3]);
 
-    let mut part = redirected("b@h");
+    let mut shard = redirected("b@h");
     let mut cancel = |token| {
         let key = key.clone();
-        forwarded_to("b@h", &part.step(Input::Cancel { key, token }))
+        forwarded_to("b@h", &shard.step(Input::Cancel { key, token }))
     };
     assert_eq!((cancel(11), cancel(12)), (vec![], vec![3]));
 }
 
 #[test]
 fn held_requests_run_here_if_this_node_is_the_new_owner() {
-    let mut part = redirected("c@h");
-    let effects = part.hear("a@h", elsewhere(2, "c@h"));
+    let mut shard = redirected("c@h");
+    let effects = shard.hear("a@h", elsewhere(2, "c@h"));
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
-    assert_eq!(runs(&part.granted(1, "1", 0)), 3);
+    assert_eq!(runs(&shard.granted(1, "1", 0)), 3);
 }

@@ -11,9 +11,9 @@ use crate::protocol::view::View;
 fn new_home() -> Fixture {
     let key = ranked(&["a@h", "b@h", "c@h", "d@h"]);
     let alone = View::alone(ClusterId(9), member("a@h"));
-    let mut part = Fixture::in_view("a@h", alone, key);
-    part.step(Input::Install(view(5, &["a@h", "b@h", "c@h", "d@h"])));
-    part
+    let mut shard = Fixture::in_view("a@h", alone, key);
+    shard.step(Input::Install(view(5, &["a@h", "b@h", "c@h", "d@h"])));
+    shard
 }
 
 fn copy(gen_: u64, ver: u64, state: &'static str) -> Report {
@@ -32,16 +32,16 @@ fn inquiries(effects: &[Effect]) -> usize {
 
 #[test]
 fn a_home_without_authority_grants_the_newest_of_what_all_members_report() {
-    let mut part = new_home();
-    assert_eq!(inquiries(&part.claimed("d@h")), 3);
-    part.reported("b@h", copy(3, 7, "7"));
-    part.reported("b@h", copy(3, 7, "7"));
-    assert_eq!(grants(&part.reported("d@h", Report::Nothing)), 0);
+    let mut shard = new_home();
+    assert_eq!(inquiries(&shard.claimed("d@h")), 3);
+    shard.reported("b@h", copy(3, 7, "7"));
+    shard.reported("b@h", copy(3, 7, "7"));
+    assert_eq!(grants(&shard.reported("d@h", Report::Nothing)), 0);
     // The claimant repeats its claim. The home then asks only the member that has not reported.
-    assert_eq!(inquiries(&part.claimed("d@h")), 1);
-    let effects = part.reported("c@h", copy(3, 6, "6"));
+    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    let effects = shard.reported("c@h", copy(3, 6, "6"));
     let granted = Msg::Grant {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         gen_: Epoch(5),
         ver: 7,
         data: data("7"),
@@ -49,9 +49,9 @@ fn a_home_without_authority_grants_the_newest_of_what_all_members_report() {
     };
     assert!(sent_to("d@h", &effects).contains(&&granted), "{effects:?}");
     // Now the home knows the owner, and need not ask again.
-    let effects = part.claimed("b@h");
+    let effects = shard.claimed("b@h");
     let named = Msg::OwnerIs {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         owner: id("d@h"),
     };
     assert_eq!(sent_to("b@h", &effects), [&named]);
@@ -59,20 +59,20 @@ fn a_home_without_authority_grants_the_newest_of_what_all_members_report() {
 
 #[test]
 fn a_member_that_was_not_connected_is_asked_when_it_is() {
-    let mut part = new_home();
-    part.claimed("d@h");
-    part.reported("b@h", Report::Nothing);
-    assert_eq!(inquiries(&part.step(Input::Linked)), 2);
+    let mut shard = new_home();
+    shard.claimed("d@h");
+    shard.reported("b@h", Report::Nothing);
+    assert_eq!(inquiries(&shard.step(Input::Linked)), 2);
 }
 
 #[test]
 fn an_owner_that_reports_need_not_wait_for_the_others() {
-    let mut part = new_home();
-    part.claimed("d@h");
-    part.ask(1, request(1));
-    let effects = part.reported("c@h", Report::Owner);
+    let mut shard = new_home();
+    shard.claimed("d@h");
+    shard.ask(1, request(1));
+    let effects = shard.reported("c@h", Report::Owner);
     let named = Msg::OwnerIs {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         owner: id("c@h"),
     };
     assert_eq!(sent_to("d@h", &effects), [&named]);
@@ -84,22 +84,22 @@ fn an_owner_that_reports_need_not_wait_for_the_others() {
 
 #[test]
 fn a_home_without_authority_owns_what_no_member_has() {
-    let mut part = new_home();
-    assert_eq!(inquiries(&part.ask(1, request(1))), 3);
+    let mut shard = new_home();
+    assert_eq!(inquiries(&shard.ask(1, request(1))), 3);
     for member in ["b@h", "c@h"] {
-        assert_eq!(runs(&part.reported(member, Report::Nothing)), 0);
+        assert_eq!(runs(&shard.reported(member, Report::Nothing)), 0);
     }
-    assert_eq!(runs(&part.reported("d@h", Report::Nothing)), 1);
+    assert_eq!(runs(&shard.reported("d@h", Report::Nothing)), 1);
     // A report that arrives after the end of the key recovery changes nothing.
-    assert_eq!(part.reported("d@h", Report::Nothing), []);
+    assert_eq!(shard.reported("d@h", Report::Nothing), []);
 }
 
 #[test]
 fn a_member_reports_what_it_has_unless_a_live_owner_does() {
     let all = ["a@h", "b@h", "c@h", "d@h"];
-    let report = |part: &mut Fixture| {
-        let key = part.key.clone();
-        let effects = part.hear("a@h", Msg::Inquire { key });
+    let report = |shard: &mut Fixture| {
+        let key = shard.key.clone();
+        let effects = shard.hear("a@h", Msg::Inquire { key });
         match &sent_to("a@h", &effects)[..] {
             [Msg::Report { report, .. }] => report.clone(),
             other => panic!("{other:?}"),
@@ -130,41 +130,41 @@ fn a_member_reports_what_it_has_unless_a_live_owner_does() {
 /// nodes that had its copies were lost before this node knew that the barrier was complete.
 fn home_with_a_record_of_before_the_rest() -> Fixture {
     let all = ["a@h", "b@h", "c@h", "d@h"];
-    let mut part = Fixture::in_view("c@h", view(1, &["c@h", "d@h"]), ranked(&all));
-    part.put("d@h", 1, 3, "3");
-    part.step(Input::Install(view(2, &all)));
-    part.step(Input::Install(view(3, &["c@h", "d@h"])));
-    part
+    let mut shard = Fixture::in_view("c@h", view(1, &["c@h", "d@h"]), ranked(&all));
+    shard.put("d@h", 1, 3, "3");
+    shard.step(Input::Install(view(2, &all)));
+    shard.step(Input::Install(view(3, &["c@h", "d@h"])));
+    shard
 }
 
 #[test]
 fn a_home_grants_a_left_over_copy_to_the_owner_that_has_nothing() {
-    let mut part = home_with_a_record_of_before_the_rest();
-    assert_eq!(inquiries(&part.claimed("d@h")), 1);
-    assert_eq!(grants(&part.reported("d@h", Report::Nothing)), 1);
-    assert_eq!(part.engine.audit(), Ok(()));
+    let mut shard = home_with_a_record_of_before_the_rest();
+    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    assert_eq!(grants(&shard.reported("d@h", Report::Nothing)), 1);
+    assert_eq!(shard.engine.audit(), Ok(()));
 }
 
 #[test]
 fn a_home_with_authority_asks_the_owner_that_claims_what_it_should_have() {
-    let mut part = home_with_a_record_of_before_the_rest();
-    part.done_by(&["d@h"]);
-    assert!(part.engine.is_complete());
-    assert_eq!(inquiries(&part.claimed("d@h")), 1);
-    part.reported("d@h", Report::Nothing);
-    assert_eq!(grants(&part.claimed("d@h")), 1);
+    let mut shard = home_with_a_record_of_before_the_rest();
+    shard.done_by(&["d@h"]);
+    assert!(shard.engine.is_complete());
+    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    shard.reported("d@h", Report::Nothing);
+    assert_eq!(grants(&shard.claimed("d@h")), 1);
     // A late duplicate of this report does not undo the grant of this epoch.
-    part.put("d@h", 3, 4, "4");
-    part.reported("d@h", Report::Nothing);
-    assert_eq!(part.claimed("d@h"), []);
-    assert_eq!(part.engine.audit(), Ok(()));
+    shard.put("d@h", 3, 4, "4");
+    shard.reported("d@h", Report::Nothing);
+    assert_eq!(shard.claimed("d@h"), []);
+    assert_eq!(shard.engine.audit(), Ok(()));
 }
 
 #[test]
 fn what_was_reported_under_an_earlier_view_does_not_count() {
-    let mut part = new_home();
-    part.claimed("d@h");
-    part.reported("b@h", Report::Nothing);
-    part.step(Input::Install(view(6, &["a@h", "b@h", "c@h", "d@h"])));
-    assert_eq!(inquiries(&part.claimed("d@h")), 3);
+    let mut shard = new_home();
+    shard.claimed("d@h");
+    shard.reported("b@h", Report::Nothing);
+    shard.step(Input::Install(view(6, &["a@h", "b@h", "c@h", "d@h"])));
+    assert_eq!(inquiries(&shard.claimed("d@h")), 3);
 }

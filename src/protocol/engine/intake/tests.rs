@@ -6,34 +6,34 @@ use crate::protocol::engine::{Answer, Engine, Input, Msg, Request};
 #[test]
 fn requests_beyond_the_bound_are_refused_as_overloaded() {
     // This node does not own the key, so the requests wait for the home's answer.
-    let mut part = Fixture::of("c@h");
+    let mut shard = Fixture::of("c@h");
     for n in 0..PENDING_MAX as u64 {
-        assert_eq!(answers(&part.ask(n, request(n.into()))), []);
+        assert_eq!(answers(&shard.ask(n, request(n.into()))), []);
     }
     assert_eq!(
-        answers(&part.ask(99, request(99))),
+        answers(&shard.ask(99, request(99))),
         [(99, Answer::Overloaded)]
     );
     // Each request that ends makes room for another one.
-    part.step(Input::Cancel {
-        key: part.key.clone(),
+    shard.step(Input::Cancel {
+        key: shard.key.clone(),
         token: 0,
     });
-    assert_eq!(answers(&part.ask(100, request(100))), []);
+    assert_eq!(answers(&shard.ask(100, request(100))), []);
 }
 
 #[test]
 fn a_retry_of_what_is_still_in_hand_takes_its_place() {
-    let mut part = Fixture::owner_of_an_unacked_version();
+    let mut shard = Fixture::owner_of_an_unacked_version();
     let retry = Request {
         again: true,
         ..request(1)
     };
-    assert_eq!(part.ask(2, retry.clone()), []);
-    let forward = part.forward(5, retry);
-    assert_eq!(part.hear("c@h", forward), []);
+    assert_eq!(shard.ask(2, retry.clone()), []);
+    let forward = shard.forward(5, retry);
+    assert_eq!(shard.hear("c@h", forward), []);
     // There is only one answer, and it goes to the origin of the latest attempt.
-    let effects = part.acked("b@h", 1);
+    let effects = shard.acked("b@h", 1);
     assert_eq!(answers(&effects), []);
     let answer = Msg::Reply {
         token: 5,
@@ -44,27 +44,27 @@ fn a_retry_of_what_is_still_in_hand_takes_its_place() {
 
 #[test]
 fn a_forwarded_request_that_comes_again_is_not_run_again_while_it_waits() {
-    let mut part = Fixture::of("a@h");
-    let forward = part.forward(5, request(5));
-    assert_eq!(runs(&part.hear("c@h", forward.clone())), 1);
-    assert_eq!(part.hear("c@h", forward.clone()), []);
-    part.ran("five", Some("5"));
-    assert_eq!(part.hear("c@h", forward.clone()), []);
+    let mut shard = Fixture::of("a@h");
+    let forward = shard.forward(5, request(5));
+    assert_eq!(runs(&shard.hear("c@h", forward.clone())), 1);
+    assert_eq!(shard.hear("c@h", forward.clone()), []);
+    shard.ran("five", Some("5"));
+    assert_eq!(shard.hear("c@h", forward.clone()), []);
     let answer = Msg::Reply {
         token: 5,
         answer: Answer::Reply(data("five")),
     };
-    assert_eq!(sent_to("c@h", &part.acked("b@h", 1)), [&answer]);
+    assert_eq!(sent_to("c@h", &shard.acked("b@h", 1)), [&answer]);
     // The answer may have been lost. So the actor gets the duplicate, and recognises it.
-    assert_eq!(runs(&part.hear("c@h", forward)), 1);
+    assert_eq!(runs(&shard.hear("c@h", forward)), 1);
 }
 
 /// After a view change, a node retransmits a request that the owner is still handling. The request
 /// runs once, and the latest attempt gets the answer.
 #[test]
 fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    let key = part.key.clone();
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    let key = shard.key.clone();
     let forward = |token, again| Msg::Forward {
         key: key.clone(),
         token,
@@ -73,19 +73,19 @@ fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
             ..request(7)
         },
     };
-    assert_eq!(runs(&part.hear("c@h", forward(1, false))), 1);
+    assert_eq!(runs(&shard.hear("c@h", forward(1, false))), 1);
     assert_eq!(
-        runs(&part.hear("c@h", forward(2, true))),
+        runs(&shard.hear("c@h", forward(2, true))),
         0,
         "the actor has the request"
     );
-    part.ran("seven", Some("7"));
+    shard.ran("seven", Some("7"));
     assert_eq!(
-        runs(&part.hear("c@h", forward(3, true))),
+        runs(&shard.hear("c@h", forward(3, true))),
         0,
         "it waits for the keeper"
     );
-    let effects = part.acked("b@h", 2);
+    let effects = shard.acked("b@h", 2);
     let answer = Answer::Reply(data("seven"));
     assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 3, answer }]);
 }
@@ -93,47 +93,47 @@ fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
 /// Each peer counts its own requests, so two peers can use the same token.
 #[test]
 fn two_peers_may_have_the_same_name_for_a_request() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    let key = part.key.clone();
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    let key = shard.key.clone();
     let forward = |id| Msg::Forward {
         key: key.clone(),
         token: 1,
         request: request(id),
     };
-    assert_eq!(runs(&part.hear("b@h", forward(7))), 1);
-    assert_eq!(runs(&part.hear("c@h", forward(8))), 1);
-    part.ran("seven", Some("7"));
-    part.ran("eight", Some("8"));
+    assert_eq!(runs(&shard.hear("b@h", forward(7))), 1);
+    assert_eq!(runs(&shard.hear("c@h", forward(8))), 1);
+    shard.ran("seven", Some("7"));
+    shard.ran("eight", Some("8"));
     assert_eq!(
-        runs(&part.hear("c@h", forward(8))),
+        runs(&shard.hear("c@h", forward(8))),
         0,
         "the request is pending"
     );
-    let effects = part.acked("b@h", 3);
+    let effects = shard.acked("b@h", 3);
     for (to, reply) in [("b@h", "seven"), ("c@h", "eight")] {
         let answer = Answer::Reply(data(reply));
         assert_eq!(sent_to(to, &effects), [&Msg::Reply { token: 1, answer }]);
     }
-    assert_eq!(runs(&part.hear("b@h", forward(9))), 1, "it was answered");
-    assert_eq!(part.engine.audit(), Ok(()));
+    assert_eq!(runs(&shard.hear("b@h", forward(9))), 1, "it was answered");
+    assert_eq!(shard.engine.audit(), Ok(()));
 }
 
 #[test]
-fn one_key_does_not_use_up_the_whole_part() {
+fn one_key_does_not_use_up_the_whole_shard() {
     let names = ["a@h", "b@h", "c@h"];
-    let mut part = Fixture::of("a@h");
-    part.engine = Engine::new(id("a@h"), view(1, &names), 1, 1_600, 0);
-    let asked = (0..200).map(|token| answers(&part.ask(token, request(token.into()))).len());
+    let mut shard = Fixture::of("a@h");
+    shard.engine = Engine::new(id("a@h"), view(1, &names), 1, 1_600, 0);
+    let asked = (0..200).map(|token| answers(&shard.ask(token, request(token.into()))).len());
     assert_eq!(asked.sum::<usize>(), 100, "a sixteenth may wait");
 }
 
 #[test]
-fn one_key_without_an_owner_does_not_use_up_the_whole_part_either() {
+fn one_key_without_an_owner_does_not_use_up_the_whole_shard_either() {
     let names = ["a@h", "b@h", "c@h"];
     for me in ["a@h", "c@h"] {
-        let mut part = Fixture::of(me);
-        part.engine = Engine::new(id(me), view(1, &names), 1, 1_600, 0);
-        let asked = (0..200).map(|token| answers(&part.ask(token, request(token.into()))).len());
+        let mut shard = Fixture::of(me);
+        shard.engine = Engine::new(id(me), view(1, &names), 1, 1_600, 0);
+        let asked = (0..200).map(|token| answers(&shard.ask(token, request(token.into()))).len());
         assert_eq!(asked.sum::<usize>(), 100, "a sixteenth may wait");
     }
 }

@@ -6,9 +6,9 @@ use crate::protocol::types::Epoch;
 
 #[test]
 fn the_home_tells_where_a_server_is() {
-    let mut part = Fixture::of("a@h");
-    let key = part.key.clone();
-    let effects = part.step(Input::Locate {
+    let mut shard = Fixture::of("a@h");
+    let key = shard.key.clone();
+    let effects = shard.step(Input::Locate {
         token: 1,
         key: key.clone(),
     });
@@ -19,8 +19,8 @@ fn the_home_tells_where_a_server_is() {
             found: None
         }]
     );
-    part.put("c@h", 1, 3, "3");
-    let effects = part.hear("b@h", Msg::Locate { key, token: 9 });
+    shard.put("c@h", 1, 3, "3");
+    let effects = shard.hear("b@h", Msg::Locate { key, token: 9 });
     let [
         Msg::Located {
             token: 9,
@@ -38,36 +38,36 @@ fn the_home_tells_where_a_server_is() {
 
 #[test]
 fn a_home_without_authority_does_not_say_that_a_server_is_nowhere() {
-    let mut part = Fixture::of("b@h");
-    part.step(Input::Install(view(2, &["b@h", "c@h"])));
-    let key = part.key.clone();
-    assert_eq!(part.step(Input::Locate { token: 1, key }), []);
-    part.done_by(&["c@h"]);
+    let mut shard = Fixture::of("b@h");
+    shard.step(Input::Install(view(2, &["b@h", "c@h"])));
+    let key = shard.key.clone();
+    assert_eq!(shard.step(Input::Locate { token: 1, key }), []);
+    shard.done_by(&["c@h"]);
     let nowhere = Effect::Found {
         token: 1,
         found: None,
     };
-    part.leased = false;
+    shard.leased = false;
     assert!(
-        !part.step(Input::Tick).contains(&nowhere),
+        !shard.step(Input::Tick).contains(&nowhere),
         "others may know better"
     );
-    part.leased = true;
-    assert!(part.step(Input::Tick).contains(&nowhere));
+    shard.leased = true;
+    assert!(shard.step(Input::Tick).contains(&nowhere));
 }
 
 #[test]
 fn a_server_is_not_said_to_be_deleted_before_its_keepers_know() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.acked("b@h", 1);
-    part.ask(2, request(2));
-    part.ran("deleted", Some("\0"));
-    let key = part.key.clone();
-    assert_eq!(part.step(Input::Locate { token: 3, key }), []);
-    part.acked("b@h", 2);
-    let (key, gen_) = (part.key.clone(), Epoch(1));
-    part.step(Input::Rest { key, gen_ });
-    let found = part.step(Input::Tick);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.acked("b@h", 1);
+    shard.ask(2, request(2));
+    shard.ran("deleted", Some("\0"));
+    let key = shard.key.clone();
+    assert_eq!(shard.step(Input::Locate { token: 3, key }), []);
+    shard.acked("b@h", 2);
+    let (key, gen_) = (shard.key.clone(), Epoch(1));
+    shard.step(Input::Rest { key, gen_ });
+    let found = shard.step(Input::Tick);
     assert!(found.contains(&Effect::Found {
         token: 3,
         found: None
@@ -76,17 +76,17 @@ fn a_server_is_not_said_to_be_deleted_before_its_keepers_know() {
 
 #[test]
 fn a_node_asks_the_home_where_a_server_is() {
-    let mut part = Fixture::of("c@h");
-    let (token, key) = (1, part.key.clone());
-    let effects = part.step(Input::Locate {
+    let mut shard = Fixture::of("c@h");
+    let (token, key) = (1, shard.key.clone());
+    let effects = shard.step(Input::Locate {
         token,
         key: key.clone(),
     });
     assert_eq!(sent_to("a@h", &effects), [&Msg::Locate { key, token }]);
     let located = Msg::Located { token, found: None };
     let found = Effect::Found { token, found: None };
-    assert_eq!(part.hear("a@h", located.clone()), [found]);
-    assert_eq!(part.hear("a@h", located), []);
+    assert_eq!(shard.hear("a@h", located.clone()), [found]);
+    assert_eq!(shard.hear("a@h", located), []);
 }
 
 #[test]
@@ -107,14 +107,14 @@ fn a_question_is_answered_once() {
 
 #[test]
 fn a_question_from_before_a_view_is_answered_as_the_view_says() {
-    let mut part = Fixture::of("a@h");
-    part.put("c@h", 1, 3, "3");
-    part.engine.sweep_at_once(0);
-    let key = part.key.clone();
-    part.leased = false;
-    assert_eq!(part.step(Input::Locate { token: 1, key }), []);
-    part.leased = true;
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h"])));
+    let mut shard = Fixture::of("a@h");
+    shard.put("c@h", 1, 3, "3");
+    shard.engine.sweep_at_once(0);
+    let key = shard.key.clone();
+    shard.leased = false;
+    assert_eq!(shard.step(Input::Locate { token: 1, key }), []);
+    shard.leased = true;
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h"])));
     let owners = effects.iter().filter_map(|effect| match effect {
         Effect::Found { found, .. } => found.as_ref().map(|found| found.owner.clone()),
         _ => None,
@@ -124,30 +124,30 @@ fn a_question_from_before_a_view_is_answered_as_the_view_says() {
 
 #[test]
 fn questions_beyond_the_bound_are_refused_as_overloaded() {
-    let mut part = Fixture::of("c@h");
+    let mut shard = Fixture::of("c@h");
     for token in 0..=PENDING_MAX as u64 {
-        let key = part.key.clone();
-        let answers = answers(&part.step(Input::Locate { token, key }));
+        let key = shard.key.clone();
+        let answers = answers(&shard.step(Input::Locate { token, key }));
         assert_eq!(answers.len(), usize::from(token == PENDING_MAX as u64));
     }
 }
 
 #[test]
 fn a_question_that_was_given_up_is_not_answered() {
-    let mut part = Fixture::of("c@h");
-    let (token, key) = (1, part.key.clone());
-    part.step(Input::Locate {
+    let mut shard = Fixture::of("c@h");
+    let (token, key) = (1, shard.key.clone());
+    shard.step(Input::Locate {
         token,
         key: key.clone(),
     });
-    part.step(Input::Cancel { key, token });
-    assert_eq!(part.hear("a@h", Msg::Located { token, found: None }), []);
+    shard.step(Input::Cancel { key, token });
+    assert_eq!(shard.hear("a@h", Msg::Located { token, found: None }), []);
 }
 
 /// Removes a from the view, and makes b and c refuse copies. The new home is b.
-fn degrade(part: &mut Fixture) {
-    part.step(Input::Install(view(2, &["b@h", "c@h"])));
-    part.step(Input::Room(Box::new(Room {
+fn degrade(shard: &mut Fixture) {
+    shard.step(Input::Install(view(2, &["b@h", "c@h"])));
+    shard.step(Input::Room(Box::new(Room {
         refusing: vec![id("b@h"), id("c@h")],
         ..Room::default()
     })));

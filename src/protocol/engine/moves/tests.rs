@@ -17,47 +17,47 @@ fn sharing(epoch: u64) -> View {
 
 /// The owner a, which is asked to move its actor to c before the keeper has the latest version.
 fn draining(view: View) -> Fixture {
-    let mut part = Fixture::in_view("a@h", view, ranked(&["a@h", "b@h", "c@h"]));
-    part.ask(1, request(1));
-    part.ran("one", Some("1"));
-    let (key, gen_, to) = (part.key.clone(), Epoch(1), id("c@h"));
-    part.step(Input::Move { key, gen_, to });
-    part
+    let mut shard = Fixture::in_view("a@h", view, ranked(&["a@h", "b@h", "c@h"]));
+    shard.ask(1, request(1));
+    shard.ran("one", Some("1"));
+    let (key, gen_, to) = (shard.key.clone(), Epoch(1), id("c@h"));
+    shard.step(Input::Move { key, gen_, to });
+    shard
 }
 
 #[test]
 fn deferred_requests_follow_the_actor_once_it_is_backed_up() {
-    let mut part = draining(sharing(1));
-    assert_eq!(part.ask(2, request(2)), []);
-    assert_eq!(part.rest(), []);
-    part.acked("b@h", 1);
+    let mut shard = draining(sharing(1));
+    assert_eq!(shard.ask(2, request(2)), []);
+    assert_eq!(shard.rest(), []);
+    shard.acked("b@h", 1);
     assert!(matches!(
-        sent_to("c@h", &part.rest())[..],
+        sent_to("c@h", &shard.rest())[..],
         [Msg::Forward { .. }]
     ));
-    assert_eq!(grants(&part.claimed("b@h")), 0);
-    assert_eq!(grants(&part.claimed("c@h")), 1);
+    assert_eq!(grants(&shard.claimed("b@h")), 0);
+    assert_eq!(grants(&shard.claimed("c@h")), 1);
 }
 
 #[test]
 fn an_actor_gets_its_deferred_requests_after_some_ticks_or_with_a_view() {
     let ticks = vec![Input::Tick; DRAIN_TICKS as usize];
     for inputs in [ticks, vec![Input::Install(sharing(2))]] {
-        let mut part = draining(sharing(1));
-        part.ask(2, request(2));
-        let effects = Vec::from_iter(inputs.into_iter().flat_map(|it| part.step(it)));
+        let mut shard = draining(sharing(1));
+        shard.ask(2, request(2));
+        let effects = Vec::from_iter(inputs.into_iter().flat_map(|it| shard.step(it)));
         assert_eq!(runs(&effects), 1);
-        assert!(!part.engine.is_moving(&part.key));
+        assert!(!shard.engine.is_moving(&shard.key));
     }
 }
 
 #[test]
 fn a_reservation_expires() {
-    let mut part = draining(sharing(1));
-    part.acked("b@h", 1);
-    part.rest();
-    (0..RESERVED_TICKS).for_each(|_| drop(part.step(Input::Tick)));
-    assert_eq!(grants(&part.claimed("b@h")), 1);
+    let mut shard = draining(sharing(1));
+    shard.acked("b@h", 1);
+    shard.rest();
+    (0..RESERVED_TICKS).for_each(|_| drop(shard.step(Input::Tick)));
+    assert_eq!(grants(&shard.claimed("b@h")), 1);
 }
 
 #[test]

@@ -7,47 +7,50 @@ use crate::protocol::types::Epoch;
 
 #[test]
 fn a_reply_waits_for_the_ack_of_its_own_version() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.ask(2, request(2));
-    assert_eq!(answers(&part.ran("two", Some("2"))), []);
-    assert_eq!(answers(&part.acked("b@h", 1)), [reply(1, "one")]);
-    assert_eq!(answers(&part.acked("b@h", 2)), [reply(2, "two")]);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.ask(2, request(2));
+    assert_eq!(answers(&shard.ran("two", Some("2"))), []);
+    assert_eq!(answers(&shard.acked("b@h", 1)), [reply(1, "one")]);
+    assert_eq!(answers(&shard.acked("b@h", 2)), [reply(2, "two")]);
 }
 
 #[test]
 fn an_ack_covers_all_versions_before_it() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.ask(2, request(2));
-    part.ran("two", Some("2"));
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.ask(2, request(2));
+    shard.ran("two", Some("2"));
     assert_eq!(
-        answers(&part.acked("b@h", 2)),
+        answers(&shard.acked("b@h", 2)),
         [reply(1, "one"), reply(2, "two")]
     );
 }
 
 #[test]
 fn an_ack_of_a_node_that_is_no_keeper_counts_for_nothing() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    assert_eq!(answers(&part.acked("c@h", 1)), []);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    assert_eq!(answers(&shard.acked("c@h", 1)), []);
 }
 
 #[test]
 fn an_ack_of_what_was_never_put_breaks_an_invariant() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    assert!(matches!(part.acked("b@h", 2)[..], [Effect::Refused { .. }]));
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    assert!(matches!(
+        shard.acked("b@h", 2)[..],
+        [Effect::Refused { .. }]
+    ));
 }
 
 #[test]
 fn a_read_waits_for_the_ack_of_the_version_that_it_saw() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.ask(2, request(2));
-    assert_eq!(answers(&part.ran("saw 1", None)), []);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.ask(2, request(2));
+    assert_eq!(answers(&shard.ran("saw 1", None)), []);
     assert_eq!(
-        answers(&part.acked("b@h", 1)),
+        answers(&shard.acked("b@h", 1)),
         [reply(1, "one"), reply(2, "saw 1")]
     );
-    part.ask(3, request(3));
-    assert_eq!(answers(&part.ran("saw 1", None)), [reply(3, "saw 1")]);
+    shard.ask(3, request(3));
+    assert_eq!(answers(&shard.ran("saw 1", None)), [reply(3, "saw 1")]);
 }
 
 #[test]
@@ -71,32 +74,32 @@ fn what_a_server_remembers_belongs_to_one_version() {
 
 #[test]
 fn a_retry_of_an_unacked_operation_waits_for_that_ack() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.ask(2, request(1));
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.ask(2, request(1));
     // The actor remembers the request and its reply.
-    assert_eq!(answers(&part.ran("one", None)), []);
+    assert_eq!(answers(&shard.ran("one", None)), []);
     assert_eq!(
-        answers(&part.acked("b@h", 1)),
+        answers(&shard.acked("b@h", 1)),
         [reply(1, "one"), reply(2, "one")]
     );
 }
 
 #[test]
 fn an_unacked_state_is_put_again() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    let again: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    let again: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
     assert!(puts(&again).contains(&"b@h"));
-    part.acked("b@h", 1);
-    let after: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
+    shard.acked("b@h", 1);
+    let after: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
     assert!(puts(&after).is_empty());
 }
 
 #[test]
 fn a_grant_is_not_an_ack() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    let key = part.key.clone();
-    let effects = part.hear(
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    let key = shard.key.clone();
+    let effects = shard.hear(
         "a@h",
         Msg::Grant {
             key,
@@ -108,24 +111,24 @@ fn a_grant_is_not_an_ack() {
     );
     assert_eq!(starts(&effects), [&data("5")]);
     assert_eq!(puts(&effects), ["a@h"]);
-    assert_eq!(answers(&part.ran("saw 5", None)), []);
-    assert_eq!(answers(&part.acked("a@h", 5)), [reply(1, "saw 5")]);
+    assert_eq!(answers(&shard.ran("saw 5", None)), []);
+    assert_eq!(answers(&shard.acked("a@h", 5)), [reply(1, "saw 5")]);
 }
 
 #[test]
 fn a_node_without_lease_answers_nobody_and_answers_later() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    part.leased = false;
-    assert_eq!(answers(&part.acked("b@h", 1)), []);
-    assert_eq!(answers(&part.step(Input::Tick)), []);
-    part.leased = true;
-    assert_eq!(answers(&part.step(Input::Tick)), [reply(1, "one")]);
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    shard.leased = false;
+    assert_eq!(answers(&shard.acked("b@h", 1)), []);
+    assert_eq!(answers(&shard.step(Input::Tick)), []);
+    shard.leased = true;
+    assert_eq!(answers(&shard.step(Input::Tick)), [reply(1, "one")]);
 }
 
 #[test]
 fn a_retry_that_nobody_remembers_is_unknown() {
-    let mut part = Fixture::of("a@h");
-    part.ask(
+    let mut shard = Fixture::of("a@h");
+    shard.ask(
         1,
         Request {
             again: true,
@@ -133,8 +136,8 @@ fn a_retry_that_nobody_remembers_is_unknown() {
         },
     );
     let ran = Ran::Unknown;
-    let effects = part.step(Input::Ran {
-        key: part.key.clone(),
+    let effects = shard.step(Input::Ran {
+        key: shard.key.clone(),
         gen_: Epoch(1),
         ran,
     });
@@ -143,37 +146,38 @@ fn a_retry_that_nobody_remembers_is_unknown() {
 
 #[test]
 fn a_server_can_answer_a_request_before_its_turn() {
-    let mut part = Fixture::of("a@h");
+    let mut shard = Fixture::of("a@h");
     let again = Request {
         again: true,
         ..request(3)
     };
     for (token, request) in [(1, request(1)), (2, request(2)), (3, again.clone())] {
-        part.ask(token, request);
+        shard.ask(token, request);
     }
-    let (key, mut answered) = (part.key.clone(), Vec::new());
+    let (key, mut answered) = (shard.key.clone(), Vec::new());
     for request in [request(2), request(2), again] {
         let (server, no) = ((&key, Epoch(1)), data("no"));
-        part.engine
+        shard
+            .engine
             .answered_early(server, &request, no, &mut answered);
     }
     // The outcome of the last request's first attempt is unknown.
     assert_eq!(answers(&answered), [reply(2, "no"), (3, Answer::Unknown)]);
-    part.ran("one", None);
-    assert_eq!(answers(&part.acked("b@h", 0)), [reply(1, "one")]);
+    shard.ran("one", None);
+    assert_eq!(answers(&shard.acked("b@h", 0)), [reply(1, "one")]);
 }
 
 #[test]
 fn what_a_server_of_another_generation_did_counts_for_nothing() {
-    let mut part = Fixture::of("a@h");
-    part.ask(1, request(1));
+    let mut shard = Fixture::of("a@h");
+    shard.ask(1, request(1));
     let ran = Ran::Done {
         reply: data("old"),
         data: Some(data("old")),
     };
     assert_eq!(
-        part.step(Input::Ran {
-            key: part.key.clone(),
+        shard.step(Input::Ran {
+            key: shard.key.clone(),
             gen_: Epoch(0),
             ran
         }),
@@ -190,31 +194,31 @@ fn a_copy_that_a_client_waits_for_says_so() {
         });
         copies.collect()
     };
-    let mut part = Fixture::of("a@h");
-    assert_eq!(awaited(&part.ask(1, request(1))), [false]);
-    assert_eq!(awaited(&part.ran("one", Some("1"))), [true]);
+    let mut shard = Fixture::of("a@h");
+    assert_eq!(awaited(&shard.ask(1, request(1))), [false]);
+    assert_eq!(awaited(&shard.ran("one", Some("1"))), [true]);
 }
 
 #[test]
 fn an_ack_of_another_generation_counts_for_nothing() {
-    let mut part = Fixture::of("a@h");
-    part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-    part.ask(1, request(1));
-    part.ran("one", Some("1"));
-    let (key, gen_, ver) = (part.key.clone(), Epoch(1), 1);
-    assert_eq!(part.hear("b@h", Msg::PutAck { key, gen_, ver }), []);
-    assert_eq!(answers(&part.acked("b@h", 1)), [reply(1, "one")]);
+    let mut shard = Fixture::of("a@h");
+    shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    shard.ask(1, request(1));
+    shard.ran("one", Some("1"));
+    let (key, gen_, ver) = (shard.key.clone(), Epoch(1), 1);
+    assert_eq!(shard.hear("b@h", Msg::PutAck { key, gen_, ver }), []);
+    assert_eq!(answers(&shard.acked("b@h", 1)), [reply(1, "one")]);
 }
 
 #[test]
 fn a_reply_that_finds_no_room_is_dropped_and_its_outcome_unknown() {
-    let mut part = Fixture::of("a@h");
-    part.engine = part.engine.with_bytes_max(4 * REQUEST_BYTES);
-    part.ask(1, request(1));
-    let (key, gen_) = (part.key.clone(), Epoch(1));
+    let mut shard = Fixture::of("a@h");
+    shard.engine = shard.engine.with_bytes_max(4 * REQUEST_BYTES);
+    shard.ask(1, request(1));
+    let (key, gen_) = (shard.key.clone(), Epoch(1));
     let reply = Blob::from(&[7; 4 * REQUEST_BYTES][..]);
     let data = Some(data("1"));
     let ran = Ran::Done { reply, data };
-    let effects = part.step(Input::Ran { key, gen_, ran });
+    let effects = shard.step(Input::Ran { key, gen_, ran });
     assert_eq!(answers(&effects), [(1, Answer::Unknown)]);
 }

@@ -7,22 +7,22 @@ use crate::protocol::view::View;
 
 #[test]
 fn a_message_of_a_later_epoch_waits_for_its_view() {
-    let mut part = Fixture::of("b@h");
+    let mut shard = Fixture::of("b@h");
     let msg = Msg::Put {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         gen_: Epoch(2),
         ver: 1,
         data: data("1"),
     };
-    let effects = part.step(Input::Message {
+    let effects = shard.step(Input::Message {
         from: id("a@h"),
         epoch: Epoch(2),
         msg,
     });
     assert_eq!(effects, [Effect::WantView(id("a@h"))]);
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     assert!(sent_to("a@h", &effects).contains(&&Msg::PutAck {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         gen_: Epoch(2),
         ver: 1
     }));
@@ -30,14 +30,14 @@ fn a_message_of_a_later_epoch_waits_for_its_view() {
 
 #[test]
 fn what_waits_for_a_view_of_another_line_is_void() {
-    let mut part = Fixture::of("b@h");
+    let mut shard = Fixture::of("b@h");
     let msg = Msg::Put {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         gen_: Epoch(2),
         ver: 1,
         data: data("1"),
     };
-    part.step(Input::Message {
+    shard.step(Input::Message {
         from: id("a@h"),
         epoch: Epoch(2),
         msg,
@@ -46,6 +46,6 @@ fn what_waits_for_a_view_of_another_line_is_void() {
         cluster: ClusterId(2),
         ..view(2, &["a@h", "b@h", "c@h"])
     };
-    part.step(Input::Install(forced));
-    assert_eq!(part.engine.record(&part.key), None);
+    shard.step(Input::Install(forced));
+    assert_eq!(shard.engine.record(&shard.key), None);
 }

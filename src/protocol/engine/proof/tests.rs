@@ -36,17 +36,17 @@ fn outage() -> View {
 }
 
 fn one_of_five(me: &str, ranking: [&str; 5]) -> Fixture {
-    let mut part = Fixture::in_view(me, view(1, &FIVE), ranked(&ranking));
-    part.engine = part.engine.with_disk();
-    part
+    let mut shard = Fixture::in_view(me, view(1, &FIVE), ranked(&ranking));
+    shard.engine = shard.engine.with_disk();
+    shard
 }
 
 /// c owns a key whose first two members go missing. Its keeper has the latest version.
 fn owner() -> Fixture {
-    let mut part = one_of_five("c@h", ON_THE_MISSING);
-    part.ask(1, request(1));
-    let key = part.key.clone();
-    part.hear(
+    let mut shard = one_of_five("c@h", ON_THE_MISSING);
+    shard.ask(1, request(1));
+    let key = shard.key.clone();
+    shard.hear(
         "d@h",
         Msg::Grant {
             key,
@@ -56,35 +56,36 @@ fn owner() -> Fixture {
             rests: 0,
         },
     );
-    part.ran("one", Some("1"));
-    part.acked("d@h", 1);
-    part
+    shard.ran("one", Some("1"));
+    shard.acked("d@h", 1);
+    shard
 }
 
 /// c has passivated the actor, and has dropped its record.
 fn former_owner() -> Fixture {
-    let mut part = owner();
-    part.rest();
-    part.held_by("d@h", 2);
-    part.held_by("e@h", 2);
-    assert_eq!(version(&part), None);
-    part
+    let mut shard = owner();
+    shard.rest();
+    shard.held_by("d@h", 2);
+    shard.held_by("e@h", 2);
+    assert_eq!(version(&shard), None);
+    shard
 }
 
-fn version(part: &Fixture) -> Option<(Epoch, u64)> {
-    part.engine
-        .record(&part.key)
+fn version(shard: &Fixture) -> Option<(Epoch, u64)> {
+    shard
+        .engine
+        .record(&shard.key)
         .map(|(gen_, ver, ..)| (gen_, ver))
 }
 
 /// a installs the outage, completes its barrier, and gets a request.
-fn ask_in_outage(mut part: Fixture) -> Vec<Effect> {
-    part.step(Input::Install(outage()));
-    if let Some((_, ver)) = version(&part) {
-        part.held_by("b@h", ver);
+fn ask_in_outage(mut shard: Fixture) -> Vec<Effect> {
+    shard.step(Input::Install(outage()));
+    if let Some((_, ver)) = version(&shard) {
+        shard.held_by("b@h", ver);
     }
-    part.done_by(&["b@h", "c@h"]);
-    part.ask(1, request(1))
+    shard.done_by(&["b@h", "c@h"]);
+    shard.ask(1, request(1))
 }
 
 fn is_turned_away(effects: &[Effect]) -> bool {
@@ -94,9 +95,9 @@ fn is_turned_away(effects: &[Effect]) -> bool {
 #[test]
 fn a_key_without_a_witness_is_turned_away_and_init_does_not_run() {
     let ask = |planted: Planted| {
-        let mut part = one_of_five("a@h", ON_THE_MISSING);
-        part.engine.plant(planted);
-        ask_in_outage(part)
+        let mut shard = one_of_five("a@h", ON_THE_MISSING);
+        shard.engine.plant(planted);
+        ask_in_outage(shard)
     };
     assert!(is_turned_away(&ask(Planted::NONE)));
     #[cfg(debug_assertions)]
@@ -107,10 +108,10 @@ fn a_key_without_a_witness_is_turned_away_and_init_does_not_run() {
 #[test]
 fn a_copy_from_before_the_outage_proves_nothing() {
     let ask = |planted: Planted| {
-        let mut part = one_of_five("a@h", ["d@h", "a@h", "e@h", "b@h", "c@h"]);
-        part.engine.plant(planted);
-        part.hear("d@h", part.hold(1, 2, "old"));
-        ask_in_outage(part)
+        let mut shard = one_of_five("a@h", ["d@h", "a@h", "e@h", "b@h", "c@h"]);
+        shard.engine.plant(planted);
+        shard.hear("d@h", shard.hold(1, 2, "old"));
+        ask_in_outage(shard)
     };
     assert!(is_turned_away(&ask(Planted::NONE)));
     #[cfg(debug_assertions)]
@@ -119,19 +120,19 @@ fn a_copy_from_before_the_outage_proves_nothing() {
 
 #[test]
 fn a_witness_without_a_copy_proves_that_the_key_does_not_exist() {
-    let part = one_of_five("a@h", ["a@h", "d@h", "e@h", "b@h", "c@h"]);
-    assert_eq!(starts(&ask_in_outage(part)), [&data("")]);
+    let shard = one_of_five("a@h", ["a@h", "d@h", "e@h", "b@h", "c@h"]);
+    assert_eq!(starts(&ask_in_outage(shard)), [&data("")]);
 }
 
 #[test]
 fn an_owner_keeps_its_key_as_a_record_of_the_new_generation() {
-    let mut part = owner();
-    part.step(Input::Install(outage()));
-    assert_eq!(part.engine.owns(&part.key), None);
-    assert_eq!(version(&part), Some((Epoch(2), 1)));
+    let mut shard = owner();
+    shard.step(Input::Install(outage()));
+    assert_eq!(shard.engine.owns(&shard.key), None);
+    assert_eq!(version(&shard), Some((Epoch(2), 1)));
     let proof = Proof::of(&outage(), Planted::NONE);
-    assert!(proof.is_lacking(&part.key, Some(Epoch(1))));
-    assert!(!proof.is_lacking(&part.key, Some(Epoch(2))));
+    assert!(proof.is_lacking(&shard.key, Some(Epoch(1))));
+    assert!(!proof.is_lacking(&shard.key, Some(Epoch(2))));
 }
 
 #[test]
@@ -144,25 +145,25 @@ fn a_key_that_stays_off_the_disks_does_not_wait() {
 /// The disk of e may lack the record. If e comes back and d does not, only c has it.
 #[test]
 fn a_former_owner_takes_a_record_back_that_the_missing_disks_may_lack() {
-    let mut part = former_owner();
-    part.engine.begin_cut((1, 0), None, &[]);
-    part.step(Input::Install(outage()));
-    assert_eq!(version(&part), Some((Epoch(1), 2)));
+    let mut shard = former_owner();
+    shard.engine.begin_cut((1, 0), None, &[]);
+    shard.step(Input::Install(outage()));
+    assert_eq!(version(&shard), Some((Epoch(1), 2)));
 }
 
 #[test]
 fn a_former_owner_forgets_the_record_when_the_other_disks_have_it() {
-    let mut part = former_owner();
-    part.engine.begin_cut((1, 0), None, &[]);
-    part.engine.begin_cut((2, 1), None, &[]);
-    part.step(Input::Install(outage()));
-    assert_eq!(version(&part), None);
+    let mut shard = former_owner();
+    shard.engine.begin_cut((1, 0), None, &[]);
+    shard.engine.begin_cut((2, 1), None, &[]);
+    shard.step(Input::Install(outage()));
+    assert_eq!(version(&shard), None);
 }
 
 #[test]
 fn a_former_owner_forgets_the_record_before_tombstones_go() {
-    let mut part = former_owner();
-    part.engine.note_purged(Epoch(2));
-    part.step(Input::Install(outage()));
-    assert_eq!(version(&part), None);
+    let mut shard = former_owner();
+    shard.engine.note_purged(Epoch(2));
+    shard.step(Input::Install(outage()));
+    assert_eq!(version(&shard), None);
 }

@@ -7,52 +7,58 @@ use crate::protocol::types::{Epoch, Key, Kind};
 
 #[test]
 fn a_server_goes_to_rest_only_when_it_owes_nothing() {
-    let mut part = Fixture::owner_of_an_unacked_version();
-    assert_eq!(part.rest(), []);
-    part.acked("b@h", 1);
-    part.ask(2, request(2));
-    assert_eq!(part.rest(), []);
-    part.ran("saw 1", None);
-    assert!(matches!(part.rest()[..], [Effect::Stop { .. }, ..]));
+    let mut shard = Fixture::owner_of_an_unacked_version();
+    assert_eq!(shard.rest(), []);
+    shard.acked("b@h", 1);
+    shard.ask(2, request(2));
+    assert_eq!(shard.rest(), []);
+    shard.ran("saw 1", None);
+    assert!(matches!(shard.rest()[..], [Effect::Stop { .. }, ..]));
 }
 
 #[test]
 fn no_server_goes_to_rest_while_the_barrier_goes_on_or_the_node_leaves() {
-    let mut part = Fixture::idle_owner();
-    part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-    assert_eq!(part.rest(), []);
-    part.done_by(&["a@h", "b@h"]);
-    part.step(Input::Quiesce);
-    assert_eq!(part.rest(), []);
+    let mut shard = Fixture::idle_owner();
+    shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    assert_eq!(shard.rest(), []);
+    shard.done_by(&["a@h", "b@h"]);
+    shard.step(Input::Quiesce);
+    assert_eq!(shard.rest(), []);
 }
 
 #[test]
 fn the_copies_of_a_server_at_rest_are_sent_until_they_are_acknowledged_and_then_the_surplus_is_dropped()
  {
-    let mut part = Fixture::idle_owner();
-    let effects = part.rest();
-    let hold = part.hold(1, 2, "1");
-    assert_eq!(part.copies_to("a@h", &effects), std::slice::from_ref(&hold));
-    assert_eq!(part.copies_to("b@h", &effects), std::slice::from_ref(&hold));
-    part.held_by("a@h", 2);
-    let effects = part.step(Input::Tick);
-    assert_eq!(part.copies_to("b@h", &effects), [hold]);
-    assert_eq!(part.copies_to("a@h", &effects), []);
-    assert!(part.engine.record(&part.key).is_some());
-    part.held_by("b@h", 2);
-    assert_eq!(part.engine.record(&part.key), None);
-    assert_eq!(part.engine.owned_keys().count(), 0);
+    let mut shard = Fixture::idle_owner();
+    let effects = shard.rest();
+    let hold = shard.hold(1, 2, "1");
+    assert_eq!(
+        shard.copies_to("a@h", &effects),
+        std::slice::from_ref(&hold)
+    );
+    assert_eq!(
+        shard.copies_to("b@h", &effects),
+        std::slice::from_ref(&hold)
+    );
+    shard.held_by("a@h", 2);
+    let effects = shard.step(Input::Tick);
+    assert_eq!(shard.copies_to("b@h", &effects), [hold]);
+    assert_eq!(shard.copies_to("a@h", &effects), []);
+    assert!(shard.engine.record(&shard.key).is_some());
+    shard.held_by("b@h", 2);
+    assert_eq!(shard.engine.record(&shard.key), None);
+    assert_eq!(shard.engine.owned_keys().count(), 0);
 }
 
 #[test]
 fn the_home_hands_out_what_rests_when_it_has_heard_so() {
-    let mut part = Fixture::of("a@h");
-    part.put("c@h", 1, 1, "1");
-    assert_eq!(part.claimed("c@h"), []);
-    part.hear("c@h", part.hold(1, 2, "1"));
+    let mut shard = Fixture::of("a@h");
+    shard.put("c@h", 1, 1, "1");
+    assert_eq!(shard.claimed("c@h"), []);
+    shard.hear("c@h", shard.hold(1, 2, "1"));
     // A Put from before the passivation arrives late, and is not acknowledged.
-    assert_eq!(part.put("c@h", 1, 1, "1"), []);
-    let effects = part.claimed("b@h");
+    assert_eq!(shard.put("c@h", 1, 1, "1"), []);
+    let effects = shard.claimed("b@h");
     assert!(matches!(
         sent_to("b@h", &effects)[..],
         [Msg::Grant { ver: 2, .. }]
@@ -61,41 +67,41 @@ fn the_home_hands_out_what_rests_when_it_has_heard_so() {
 
 #[test]
 fn a_grant_of_before_the_rest_is_void() {
-    let mut part = Fixture::idle_owner();
-    part.rest();
-    part.held_by("a@h", 2);
-    part.held_by("b@h", 2);
-    assert_eq!(part.granted(0, "", 0), []);
+    let mut shard = Fixture::idle_owner();
+    shard.rest();
+    shard.held_by("a@h", 2);
+    shard.held_by("b@h", 2);
+    assert_eq!(shard.granted(0, "", 0), []);
     let claim = Msg::Claim {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         rests: 1,
     };
-    assert_eq!(sent_to("a@h", &part.ask(2, request(2))), [&claim]);
-    assert_eq!(part.granted(0, "", 0), []);
-    assert_eq!(starts(&part.granted(2, "1", 1)), [&data("1")]);
+    assert_eq!(sent_to("a@h", &shard.ask(2, request(2))), [&claim]);
+    assert_eq!(shard.granted(0, "", 0), []);
+    assert_eq!(starts(&shard.granted(2, "1", 1)), [&data("1")]);
 }
 
 #[test]
 fn a_grant_to_who_waited_since_before_another_server_went_to_rest_is_taken() {
-    let mut part = Fixture::idle_owner();
-    let resting = part.key.clone();
+    let mut shard = Fixture::idle_owner();
+    let resting = shard.key.clone();
     let others = (0..).map(|n| Key::new(Kind(2), format!("other{n}")));
     let of_a =
         |key: &Key| Placement::of(&view(1, &["a@h", "b@h", "c@h"])).home(key) == Some(&id("a@h"));
-    part.key = others.into_iter().find(of_a).expect("some key");
-    part.ask(2, request(2));
-    let other = std::mem::replace(&mut part.key, resting);
-    assert_ne!(part.rest(), []);
-    part.key = other;
-    assert_eq!(starts(&part.granted(4, "4", 0)), [&data("4")]);
+    shard.key = others.into_iter().find(of_a).expect("some key");
+    shard.ask(2, request(2));
+    let other = std::mem::replace(&mut shard.key, resting);
+    assert_ne!(shard.rest(), []);
+    shard.key = other;
+    assert_eq!(starts(&shard.granted(4, "4", 0)), [&data("4")]);
 }
 
 #[test]
 fn a_late_put_of_who_rests_does_not_disturb_the_next_owner() {
-    let mut part = Fixture::of("b@h");
-    part.put("a@h", 1, 3, "3");
-    part.ask(1, request(1));
-    part.granted(4, "3", 0);
-    assert_eq!(part.put("a@h", 1, 3, "3"), []);
-    assert_eq!(part.engine.owns(&part.key), Some(Epoch(1)));
+    let mut shard = Fixture::of("b@h");
+    shard.put("a@h", 1, 3, "3");
+    shard.ask(1, request(1));
+    shard.granted(4, "3", 0);
+    assert_eq!(shard.put("a@h", 1, 3, "3"), []);
+    assert_eq!(shard.engine.owns(&shard.key), Some(Epoch(1)));
 }

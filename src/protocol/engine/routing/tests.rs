@@ -7,12 +7,12 @@ use crate::protocol::types::Epoch;
 
 #[test]
 fn a_node_that_is_not_the_home_claims() {
-    let mut part = Fixture::of("c@h");
-    let effects = part.ask(1, request(1));
+    let mut shard = Fixture::of("c@h");
+    let effects = shard.ask(1, request(1));
     assert_eq!(
         sent_to("a@h", &effects),
         [&Msg::Claim {
-            key: part.key.clone(),
+            key: shard.key.clone(),
             rests: 0,
         }]
     );
@@ -20,34 +20,34 @@ fn a_node_that_is_not_the_home_claims() {
 
 #[test]
 fn a_second_grant_changes_nothing() {
-    let mut part = Fixture::of("c@h");
+    let mut shard = Fixture::of("c@h");
     let grant = Msg::Grant {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         gen_: Epoch(1),
         ver: 0,
         data: Blob::EMPTY,
         rests: 0,
     };
-    part.ask(1, request(1));
-    part.hear("a@h", grant.clone());
-    part.ran("one", Some("1"));
-    assert_eq!(part.hear("a@h", grant), []);
+    shard.ask(1, request(1));
+    shard.hear("a@h", grant.clone());
+    shard.ran("one", Some("1"));
+    assert_eq!(shard.hear("a@h", grant), []);
     assert_eq!(
-        part.engine.owned_state(&part.key),
+        shard.engine.owned_state(&shard.key),
         Some((Epoch(1), 1, &data("1")))
     );
 }
 
 #[test]
 fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    part.step(Input::Cancel {
-        key: part.key.clone(),
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    shard.step(Input::Cancel {
+        key: shard.key.clone(),
         token: 1,
     });
-    let key = part.key.clone();
-    let effects = part.hear(
+    let key = shard.key.clone();
+    let effects = shard.hear(
         "a@h",
         Msg::Grant {
             key,
@@ -58,13 +58,13 @@ fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
         },
     );
     assert_eq!(runs(&effects), 0);
-    assert_eq!(part.engine.dissolve(), []);
+    assert_eq!(shard.engine.dissolve(), []);
 }
 
 #[test]
 fn a_hint_saves_the_question_to_the_home() {
-    let mut part = Fixture::of("c@h");
-    let effects = part.ask_with(Some("b@h"), 1, request(1));
+    let mut shard = Fixture::of("c@h");
+    let effects = shard.ask_with(Some("b@h"), 1, request(1));
     assert_eq!(sent_to("a@h", &effects), [] as [&Msg; 0]);
     assert!(matches!(
         sent_to("b@h", &effects)[..],
@@ -72,8 +72,8 @@ fn a_hint_saves_the_question_to_the_home() {
     ));
     // A hint that names this node itself, or a node that is not a member, is ignored.
     for (token, hint) in [(2, "c@h"), (3, "d@h")] {
-        let mut part = Fixture::of("c@h");
-        let effects = part.ask_with(Some(hint), token, request(token.into()));
+        let mut shard = Fixture::of("c@h");
+        let effects = shard.ask_with(Some(hint), token, request(token.into()));
         assert!(
             matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]),
             "{hint}"
@@ -83,54 +83,54 @@ fn a_hint_saves_the_question_to_the_home() {
 
 #[test]
 fn who_gets_a_request_by_a_wrong_hint_asks_the_home() {
-    let mut part = Fixture::of("b@h");
-    let forward = part.forward(1, request(1));
-    let effects = part.hear("c@h", forward);
+    let mut shard = Fixture::of("b@h");
+    let forward = shard.forward(1, request(1));
+    let effects = shard.hear("c@h", forward);
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
 }
 
 #[test]
 fn what_peers_forwarded_under_the_last_view_is_dropped() {
-    let mut part = Fixture::of("c@h");
-    let forward = part.forward(5, request(5));
-    let effects = part.hear("b@h", forward);
+    let mut shard = Fixture::of("c@h");
+    let forward = shard.forward(5, request(5));
+    let effects = shard.hear("b@h", forward);
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
     assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
-    part.engine.audit().expect("the audit passes");
+    shard.engine.audit().expect("the audit passes");
 }
 
 #[test]
 fn a_request_does_not_overtake_those_that_wait() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    assert_eq!(part.ask_with(Some("b@h"), 2, request(2)), []);
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    assert_eq!(shard.ask_with(Some("b@h"), 2, request(2)), []);
 }
 
 #[test]
 fn after_a_client_gave_up_the_next_one_claims_at_once() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    let key = part.key.clone();
-    part.step(Input::Cancel { key, token: 1 });
-    let effects = part.ask(2, request(2));
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    let key = shard.key.clone();
+    shard.step(Input::Cancel { key, token: 1 });
+    let effects = shard.ask(2, request(2));
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
 }
 
 #[test]
 fn a_node_that_is_called_the_owner_by_mistake_sends_itself_nothing() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    let (key, owner) = (part.key.clone(), id("c@h"));
-    assert_eq!(part.hear("a@h", Msg::OwnerIs { key, owner }), []);
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    let (key, owner) = (shard.key.clone(), id("c@h"));
+    assert_eq!(shard.hear("a@h", Msg::OwnerIs { key, owner }), []);
 }
 
 #[test]
 fn who_waits_for_a_key_claims_it_at_once_under_a_new_view() {
-    let mut part = Fixture::of("c@h");
-    part.ask(1, request(1));
-    let effects = part.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+    let mut shard = Fixture::of("c@h");
+    shard.ask(1, request(1));
+    let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
     assert!(sent_to("a@h", &effects).into_iter().any(|msg| claims(&msg)));
 }

@@ -64,7 +64,7 @@ impl Stock {
     /// Prepares the records for their shard: drops those of the `off_disk` types, and sets whether
     /// the shard's slots in memory are still valid.
     #[must_use]
-    pub fn for_part(mut self, off_disk: &[Kind], has_memory: bool) -> Self {
+    pub fn for_shard(mut self, off_disk: &[Kind], has_memory: bool) -> Self {
         if !off_disk.is_empty() {
             let keys = self.inventory.table().unsorted().map(|(key, _)| key);
             let keys: Vec<Key> = keys.filter(|key| off_disk.contains(&key.kind())).collect();

@@ -91,7 +91,7 @@ impl<V: Tagged> Entry<V> {
         self.content.0.with(self.hash())
     }
 
-    fn parts(&self) -> (Key, &V) {
+    fn key_and_slot(&self) -> (Key, &V) {
         (self.key(), &self.content.1)
     }
 }
@@ -270,7 +270,7 @@ impl<V: Tagged> Table<V> {
 
     /// All slots, in no order.
     pub(crate) fn unsorted(&self) -> impl Iterator<Item = (Key, &V)> {
-        self.entries.iter().map(Entry::parts)
+        self.entries.iter().map(Entry::key_and_slot)
     }
 
     /// All slots without their keys, in no order.

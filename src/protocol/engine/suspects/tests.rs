@@ -14,28 +14,28 @@ const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 /// requests to b, with the tokens 1, 2, and so on. The clients' tokens are the numbers of the
 /// requests.
 fn with_requests_at_b(numbers: &[u64]) -> Fixture {
-    let mut part = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
+    let mut shard = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
     let pending_max = PENDING_MAX.max(numbers.len());
-    part.engine = Engine::new(id("e@h"), view(1, &ALL), 1, pending_max, 0);
+    shard.engine = Engine::new(id("e@h"), view(1, &ALL), 1, pending_max, 0);
     for n in numbers {
         let request = Request {
             payload: data("call"),
             ..request(u128::from(*n))
         };
-        part.ask_with(Some("b@h"), *n, request);
+        shard.ask_with(Some("b@h"), *n, request);
     }
-    part
+    shard
 }
 
-fn install(part: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
-    part.step(Input::Install(view(epoch, members)))
+fn install(shard: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
+    shard.step(Input::Install(view(epoch, members)))
 }
 
 /// Completes the barrier of the view in all shards of the node.
-fn calm(part: &mut Fixture, members: &[&str]) -> Vec<Effect> {
-    let mut effects = part.done_by(members);
-    let epoch = part.engine.epoch();
-    effects.extend(part.step(Input::Calm(epoch)));
+fn calm(shard: &mut Fixture, members: &[&str]) -> Vec<Effect> {
+    let mut effects = shard.done_by(members);
+    let epoch = shard.engine.epoch();
+    effects.extend(shard.step(Input::Calm(epoch)));
     effects
 }
 
@@ -51,32 +51,32 @@ fn forwards(effects: &[Effect]) -> Vec<(&str, u64, &Request)> {
     sent.collect()
 }
 
-fn answer(part: &mut Fixture, from: &str, token: u64, answer: Answer) -> Vec<Effect> {
-    part.hear(from, Msg::Reply { token, answer })
+fn answer(shard: &mut Fixture, from: &str, token: u64, answer: Answer) -> Vec<Effect> {
+    shard.hear(from, Msg::Reply { token, answer })
 }
 
 #[test]
 fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
-    let mut part = with_requests_at_b(&[7]);
+    let mut shard = with_requests_at_b(&[7]);
     let rest = ["a@h", "c@h", "d@h", "e@h"];
-    let effects = install(&mut part, 2, &rest);
+    let effects = install(&mut shard, 2, &rest);
     assert_eq!(forwards(&effects), []);
     assert_eq!(answers(&effects), []);
     // A later request is routed at once.
-    let effects = part.ask(8, request(8));
+    let effects = shard.ask(8, request(8));
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
     // This shard has its copies in place, but other shards may not.
-    let effects = part.done_by(&["a@h", "c@h", "d@h"]);
+    let effects = shard.done_by(&["a@h", "c@h", "d@h"]);
     assert!(has_progress(&effects, Progress::Complete));
     assert_eq!(forwards(&effects), []);
-    let effects = part.step(Input::Calm(Epoch(1)));
+    let effects = shard.step(Input::Calm(Epoch(1)));
     assert_eq!(effects, [], "that was the view before");
-    let effects = part.step(Input::Calm(Epoch(2)));
+    let effects = shard.step(Input::Calm(Epoch(2)));
     let [("a@h", token, request)] = forwards(&effects)[..] else {
         panic!("it goes to one more node: {effects:?}");
     };
     assert!(request.again && request.id == Some(RequestId(7)));
-    let effects = answer(&mut part, "a@h", token, Answer::Reply(data("seven")));
+    let effects = answer(&mut shard, "a@h", token, Answer::Reply(data("seven")));
     assert_eq!(answers(&effects), [reply(7, "seven")]);
 }
 
@@ -84,72 +84,72 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
 fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_can() {
     let names = ["a@h", "b@h", "c@h"];
     // The key would be owned by its home, which is the client's node.
-    let mut part = Fixture::of("a@h");
-    part.ask_with(Some("b@h"), 7, request(7));
-    install(&mut part, 2, &["a@h", "c@h"]);
-    let effects = calm(&mut part, &["c@h"]);
+    let mut shard = Fixture::of("a@h");
+    shard.ask_with(Some("b@h"), 7, request(7));
+    install(&mut shard, 2, &["a@h", "c@h"]);
+    let effects = calm(&mut shard, &["c@h"]);
     assert!(matches!(forwards(&effects)[..], [("c@h", ..)]));
     // If that node names this one as the owner, the request runs here.
     let token = forwards(&effects)[0].1;
-    part.ask(8, request(8));
-    let effects = answer(&mut part, "c@h", token, Answer::Elsewhere(id("a@h")));
+    shard.ask(8, request(8));
+    let effects = answer(&mut shard, "c@h", token, Answer::Elsewhere(id("a@h")));
     assert_eq!(runs(&effects), 1);
 
     // Nobody else hosts the type.
     let mut hosted = hosted_by(&["a@h", "b@h"]);
-    let mut part = Fixture::in_view("a@h", hosted.clone(), ranked(&names));
-    part.ask_with(Some("b@h"), 7, request(7));
+    let mut shard = Fixture::in_view("a@h", hosted.clone(), ranked(&names));
+    shard.ask_with(Some("b@h"), 7, request(7));
     hosted.epoch = Epoch(2);
     hosted.members.retain(|member| member.id != id("b@h"));
-    part.step(Input::Install(hosted));
-    assert_eq!(runs(&calm(&mut part, &["c@h"])), 1);
+    shard.step(Input::Install(hosted));
+    assert_eq!(runs(&calm(&mut shard, &["c@h"])), 1);
 }
 
 #[test]
 fn a_suspect_runs_on_the_node_of_its_client_if_the_other_one_is_short_of_memory() {
-    let mut part = Fixture::of("a@h");
+    let mut shard = Fixture::of("a@h");
     let short = vec![id("c@h")];
-    part.step(Input::Room(Box::new(Room {
+    shard.step(Input::Room(Box::new(Room {
         short,
         ..Room::default()
     })));
-    part.ask_with(Some("b@h"), 7, request(7));
-    install(&mut part, 2, &["a@h", "c@h"]);
-    let token = forwards(&calm(&mut part, &["c@h"]))[0].1;
+    shard.ask_with(Some("b@h"), 7, request(7));
+    install(&mut shard, 2, &["a@h", "c@h"]);
+    let token = forwards(&calm(&mut shard, &["c@h"]))[0].1;
     let owner = id("a@h");
     let named = Msg::OwnerIs {
-        key: part.key.clone(),
+        key: shard.key.clone(),
         owner: owner.clone(),
     };
-    assert_eq!(sent_to("c@h", &part.claimed("c@h")), [&named]);
+    assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&named]);
     assert_eq!(
-        runs(&answer(&mut part, "c@h", token, Answer::Elsewhere(owner))),
+        runs(&answer(&mut shard, "c@h", token, Answer::Elsewhere(owner))),
         1
     );
 }
 
 #[test]
 fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_request() {
-    let mut part = with_requests_at_b(&[7]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    let effects = calm(&mut part, &["a@h", "c@h", "d@h"]);
+    let mut shard = with_requests_at_b(&[7]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let effects = calm(&mut shard, &["a@h", "c@h", "d@h"]);
     assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
     // The request is quarantined now, and need not wait.
-    let effects = install(&mut part, 3, &["c@h", "d@h", "e@h"]);
+    let effects = install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
     assert!(matches!(
         sent_to("c@h", &effects)[..],
         [Msg::Claim { .. }, ..]
     ));
-    let key = part.key.clone();
+    let key = shard.key.clone();
     let owner = id("d@h");
-    let effects = part.hear("c@h", Msg::OwnerIs { key, owner });
+    let effects = shard.hear("c@h", Msg::OwnerIs { key, owner });
     let [("d@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
     assert_eq!(request.condemned(), Some(("b@h, a@h", &b"call"[..])));
     assert!(request.again && request.id == Some(RequestId(7)));
     // If one more node dies meanwhile, the request is not blamed.
-    let effects = install(&mut part, 4, &["c@h", "e@h"]);
+    let effects = install(&mut shard, 4, &["c@h", "e@h"]);
     assert!(matches!(
         sent_to("c@h", &effects)[..],
         [Msg::Claim { .. }, ..]
@@ -158,19 +158,19 @@ fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_requ
 
 #[test]
 fn suspects_leave_one_after_the_other() {
-    let mut part = with_requests_at_b(&[7, 8, 9]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    let effects = calm(&mut part, &["a@h", "c@h", "d@h"]);
+    let mut shard = with_requests_at_b(&[7, 8, 9]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let effects = calm(&mut shard, &["a@h", "c@h", "d@h"]);
     let [("a@h", first, _)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
-    let effects = answer(&mut part, "a@h", first, Answer::Reply(data("7")));
+    let effects = answer(&mut shard, "a@h", first, Answer::Reply(data("7")));
     let [("a@h", second, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
     assert_eq!(request.id, Some(RequestId(8)));
     // A slow handler does not block the last request for ever.
-    let ticks: Vec<Effect> = (0..3).flat_map(|_| part.step(Input::Tick)).collect();
+    let ticks: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
     let third = |(_, token, request): &(&str, u64, &Request)| {
         *token != second && request.id == Some(RequestId(9))
     };
@@ -182,47 +182,47 @@ fn suspects_leave_one_after_the_other() {
 #[test]
 fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
     let numbers = Vec::from_iter(1..=1_000);
-    let mut part = with_requests_at_b(&numbers);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let mut shard = with_requests_at_b(&numbers);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     let mut tried = BTreeSet::new();
     let mut note = |effects: &[Effect]| {
         let ids = forwards(effects).into_iter().map(|(.., r)| r.id);
         tried.extend(ids);
         tried.len()
     };
-    assert_eq!(note(&calm(&mut part, &["a@h", "c@h", "d@h"])), 1);
-    let mut counts = (0..10).map(|_| note(&part.step(Input::Tick)));
+    assert_eq!(note(&calm(&mut shard, &["a@h", "c@h", "d@h"])), 1);
+    let mut counts = (0..10).map(|_| note(&shard.step(Input::Tick)));
     let before_last = counts.by_ref().take(9).last();
     assert!(before_last < Some(5), "first, each is alone");
     assert_eq!(counts.next(), Some(numbers.len()));
-    (0..3).for_each(|_| drop(part.step(Input::Tick)));
-    assert!(!part.engine.has_suspects(), "it is the next shard's turn");
+    (0..3).for_each(|_| drop(shard.step(Input::Tick)));
+    assert!(!shard.engine.has_suspects(), "it is the next shard's turn");
     // After another death, the requests are again sent one at a time.
-    install(&mut part, 3, &["a@h", "d@h", "e@h"]);
-    assert_eq!(forwards(&calm(&mut part, &["a@h", "d@h"])).len(), 1);
+    install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
+    assert_eq!(forwards(&calm(&mut shard, &["a@h", "d@h"])).len(), 1);
 }
 
 #[test]
 fn no_suspect_follows_one_whose_node_may_be_dead() {
-    let mut part = with_requests_at_b(&[7, 8]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut part, &["a@h", "c@h", "d@h"]);
-    part.engine.unlinked(&id("a@h"));
+    let mut shard = with_requests_at_b(&[7, 8]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    shard.engine.unlinked(&id("a@h"));
     let is_next = |(.., request): &(&str, u64, &Request)| request.id == Some(RequestId(8));
-    let ticks: Vec<Effect> = (0..20).flat_map(|_| part.step(Input::Tick)).collect();
+    let ticks: Vec<Effect> = (0..20).flat_map(|_| shard.step(Input::Tick)).collect();
     assert!(!forwards(&ticks).iter().any(is_next), "{ticks:?}");
     // The node is alive: only its connection was lost.
-    let effects = part.step(Input::Linked);
+    let effects = shard.step(Input::Linked);
     assert!(forwards(&effects).iter().any(is_next), "{effects:?}");
 }
 
 #[test]
 fn the_death_of_the_second_node_condemns_only_who_was_there() {
-    let mut part = with_requests_at_b(&[7, 8]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut part, &["a@h", "c@h", "d@h"]);
-    install(&mut part, 3, &["c@h", "d@h", "e@h"]);
-    let effects = calm(&mut part, &["c@h", "d@h"]);
+    let mut shard = with_requests_at_b(&[7, 8]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+    let effects = calm(&mut shard, &["c@h", "d@h"]);
     let [("c@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
@@ -232,13 +232,13 @@ fn the_death_of_the_second_node_condemns_only_who_was_there() {
 
 #[test]
 fn a_suspect_that_another_death_interrupts_waits_again() {
-    let mut part = with_requests_at_b(&[7]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut part, &["a@h", "c@h", "d@h"]);
+    let mut shard = with_requests_at_b(&[7]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut shard, &["a@h", "c@h", "d@h"]);
     // The node that has the request survives, but copies are missing again.
-    let effects = install(&mut part, 3, &["a@h", "d@h", "e@h"]);
+    let effects = install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
     assert_eq!(forwards(&effects), []);
-    let effects = calm(&mut part, &["a@h", "d@h"]);
+    let effects = calm(&mut shard, &["a@h", "d@h"]);
     let [("a@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
@@ -247,8 +247,8 @@ fn a_suspect_that_another_death_interrupts_waits_again() {
 
 #[test]
 fn a_node_that_leaves_properly_has_died_with_nothing() {
-    let mut part = with_requests_at_b(&[7]);
-    let effects = part.step(Input::Install(leaving(2, &ALL, &["b@h"])));
+    let mut shard = with_requests_at_b(&[7]);
+    let effects = shard.step(Input::Install(leaving(2, &ALL, &["b@h"])));
     assert!(matches!(
         sent_to("a@h", &effects)[..],
         [Msg::Claim { .. }, ..]
@@ -259,12 +259,12 @@ fn a_node_that_leaves_properly_has_died_with_nothing() {
 /// copies.
 #[test]
 fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
-    let mut part = with_requests_at_b(&[7]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut part, &["a@h", "c@h", "d@h"]);
-    part.engine.note_leavers(vec![id("a@h")]);
-    install(&mut part, 3, &["c@h", "d@h", "e@h"]);
-    let effects = calm(&mut part, &["c@h", "d@h"]);
+    let mut shard = with_requests_at_b(&[7]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    shard.engine.note_leavers(vec![id("a@h")]);
+    install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+    let effects = calm(&mut shard, &["c@h", "d@h"]);
     let [("c@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
@@ -274,25 +274,25 @@ fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
 #[test]
 fn a_timer_is_no_suspect_after_proper_leaves() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
-    let mut part = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+    let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
     for (epoch, gone) in [(2, 1), (3, 2)] {
-        part.engine.note_leavers(vec![id(names[gone - 1])]);
-        install(&mut part, epoch, &names[gone..]);
-        part.done_by(&["b@h", "d@h"]);
+        shard.engine.note_leavers(vec![id(names[gone - 1])]);
+        install(&mut shard, epoch, &names[gone..]);
+        shard.done_by(&["b@h", "d@h"]);
     }
     // The actor's timer was due at time 5.
-    part.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
-    let due = part.engine.due_timers(5_000).pop();
+    shard.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
+    let due = shard.engine.due_timers(5_000).pop();
     assert_eq!(due.expect("the timer is due").dead, []);
 }
 
 #[test]
 fn a_suspect_whose_client_gives_up_is_forgotten() {
-    let mut part = with_requests_at_b(&[7]);
-    install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    let key = part.key.clone();
-    part.step(Input::Cancel { key, token: 7 });
-    assert_eq!(forwards(&calm(&mut part, &["a@h", "c@h", "d@h"])), []);
+    let mut shard = with_requests_at_b(&[7]);
+    install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    let key = shard.key.clone();
+    shard.step(Input::Cancel { key, token: 7 });
+    assert_eq!(forwards(&calm(&mut shard, &["a@h", "c@h", "d@h"])), []);
 }
 
 #[test]
@@ -327,35 +327,35 @@ fn a_condemned_request_keeps_the_id_of_its_client() {
 /// The home of the key was its owner, and died when the actor's timer fired.
 #[test]
 fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
-    let mut part = Fixture::of("b@h");
+    let mut shard = Fixture::of("b@h");
     // The actor's timer is due at time 5.
-    part.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
-    assert_eq!(part.engine.due_timers(4), []);
-    install(&mut part, 2, &["b@h", "c@h"]);
-    let [due] = &part.engine.due_timers(6)[..] else {
+    shard.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
+    assert_eq!(shard.engine.due_timers(4), []);
+    install(&mut shard, 2, &["b@h", "c@h"]);
+    let [due] = &shard.engine.due_timers(6)[..] else {
         panic!("the timer is due");
     };
     assert_eq!(due.dead, [NodeName::new("a@h")]);
     let mut effects = Vec::new();
     let ring = request(1);
-    part.engine.ask_suspect(7, due.clone(), ring, &mut effects);
+    shard.engine.ask_suspect(7, due.clone(), ring, &mut effects);
     assert_eq!(effects, []);
-    assert_eq!(part.engine.due_timers(5_000), [], "it waits");
+    assert_eq!(shard.engine.due_timers(5_000), [], "it waits");
     // c has acknowledged the copy that it lacked.
-    part.hear(
+    shard.hear(
         "c@h",
         Msg::HoldAck {
-            key: part.key.clone(),
+            key: shard.key.clone(),
             gen_: Epoch(1),
             ver: 1,
         },
     );
-    let effects = calm(&mut part, &["c@h"]);
+    let effects = calm(&mut shard, &["c@h"]);
     assert!(
         matches!(forwards(&effects)[..], [("c@h", ..)]),
         "{effects:?}"
     );
-    assert_eq!(part.engine.due_timers(9_000), [], "it is there");
+    assert_eq!(shard.engine.due_timers(9_000), [], "it is there");
 }
 
 /// Two of three nodes have died. The last one has no backups, and serves nobody. But it knows
@@ -363,18 +363,18 @@ fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
 #[test]
 fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
     let last = |state: &'static str| {
-        let mut part = Fixture::of("c@h");
-        part.ask_with(Some("b@h"), 7, request(7));
-        part.ask_with(Some("b@h"), 8, request(8));
-        install(&mut part, 2, &["a@h", "c@h"]);
-        part.put("a@h", 1, 1, state);
-        let effects = calm(&mut part, &["a@h"]);
+        let mut shard = Fixture::of("c@h");
+        shard.ask_with(Some("b@h"), 7, request(7));
+        shard.ask_with(Some("b@h"), 8, request(8));
+        install(&mut shard, 2, &["a@h", "c@h"]);
+        shard.put("a@h", 1, 1, state);
+        let effects = calm(&mut shard, &["a@h"]);
         assert!(
             matches!(forwards(&effects)[..], [("a@h", ..)]),
             "{effects:?}"
         );
-        install(&mut part, 3, &["c@h"]);
-        answers(&part.step(Input::Refuse))
+        install(&mut shard, 3, &["c@h"]);
+        answers(&shard.step(Input::Refuse))
     };
     let answers = last("\u{0}\0\0");
     let [(8, Answer::Unknown), (7, Answer::Condemned(request))] = &answers[..] else {
@@ -391,26 +391,27 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
 fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
     let due = |is_healed: bool| {
-        let mut part = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+        let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
         // The actor's timer is due at time 5.
         let timed = "\u{2}\u{3}\u{5}\0\0";
-        install(&mut part, 2, &names[1..]);
+        install(&mut shard, 2, &names[1..]);
         if is_healed {
-            part.done_by(&["b@h", "d@h"]);
+            shard.done_by(&["b@h", "d@h"]);
         }
-        part.put("b@h", 2, 1, timed);
-        assert_eq!(part.engine.due_timers(6), [], "b is the home");
-        install(&mut part, 3, &names[2..]);
-        let due = part.engine.due_timers(5_000).pop();
-        (part, due.expect("the timer is due"))
+        shard.put("b@h", 2, 1, timed);
+        assert_eq!(shard.engine.due_timers(6), [], "b is the home");
+        install(&mut shard, 3, &names[2..]);
+        let due = shard.engine.due_timers(5_000).pop();
+        (shard, due.expect("the timer is due"))
     };
-    let (mut part, ring) = due(true);
+    let (mut shard, ring) = due(true);
     assert_eq!(ring.dead, ["a@h", "b@h"].map(NodeName::new));
-    part.engine
+    shard
+        .engine
         .ask_suspect(7, ring, request(1), &mut Vec::new());
     // The new home asks all members what they have.
-    let (key, report) = (part.key.clone(), Report::Nothing);
-    let effects = part.hear("d@h", Msg::Report { key, report });
+    let (key, report) = (shard.key.clone(), Report::Nothing);
+    let effects = shard.hear("d@h", Msg::Report { key, report });
     let run = effects.iter().find_map(|effect| match effect {
         Effect::Run { request, .. } => Some(request),
         _ => None,
@@ -423,17 +424,17 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
 
 #[test]
 fn a_request_that_came_after_the_death_goes_on_at_once() {
-    let mut part = with_requests_at_b(&[7]);
+    let mut shard = with_requests_at_b(&[7]);
     // The connection to b ends before the next view is decided.
-    part.engine.unlinked(&id("b@h"));
-    part.ask_with(Some("b@h"), 8, request(8));
-    let effects = install(&mut part, 2, &["a@h", "c@h", "d@h", "e@h"]);
+    shard.engine.unlinked(&id("b@h"));
+    shard.ask_with(Some("b@h"), 8, request(8));
+    let effects = install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     assert!(matches!(
         sent_to("a@h", &effects)[..],
         [Msg::Claim { .. }, ..]
     ));
-    let (key, owner) = (part.key.clone(), id("c@h"));
-    let effects = part.hear("a@h", Msg::OwnerIs { key, owner });
+    let (key, owner) = (shard.key.clone(), id("c@h"));
+    let effects = shard.hear("a@h", Msg::OwnerIs { key, owner });
     let [("c@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };

@@ -353,7 +353,7 @@ impl Members {
         out: &mut Vec<Effect>,
     ) {
         match for_good {
-            true => self.contacts.part_with(from),
+            true => self.contacts.remove_for_good(from),
             false => self.contacts.expect_back(from),
         }
         if !self.facts.view.contains(from) {

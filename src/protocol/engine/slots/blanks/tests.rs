@@ -10,19 +10,19 @@ const BLANK: &str = "\0ring";
 
 /// A shard that keeps a tombstone, and has installed the next view.
 fn keeper_of_a_deleted_server() -> Fixture {
-    let mut part = Fixture::of("b@h");
-    part.hear("a@h", part.hold(1, 7, BLANK));
-    install_next(&mut part);
-    part
+    let mut shard = Fixture::of("b@h");
+    shard.hear("a@h", shard.hold(1, 7, BLANK));
+    install_next(&mut shard);
+    shard
 }
 
 /// Installs the next view, with the same members. Then a acknowledges the copy.
-fn install_next(part: &mut Fixture) -> Vec<Effect> {
-    let next = part.engine.epoch().0 + 1;
-    let effects = part.step(Input::Install(view(next, &["a@h", "b@h", "c@h"])));
-    let key = part.key.clone();
+fn install_next(shard: &mut Fixture) -> Vec<Effect> {
+    let next = shard.engine.epoch().0 + 1;
+    let effects = shard.step(Input::Install(view(next, &["a@h", "b@h", "c@h"])));
+    let key = shard.key.clone();
     let (gen_, ver) = (Epoch(1), 7);
-    let acked = part.hear("a@h", Msg::HoldAck { key, gen_, ver });
+    let acked = shard.hear("a@h", Msg::HoldAck { key, gen_, ver });
     effects.into_iter().chain(acked).collect()
 }
 
@@ -48,94 +48,100 @@ fn erased(effects: &[Effect]) -> bool {
 
 #[test]
 fn it_goes_when_two_barriers_in_a_row_were_complete() {
-    let mut part = keeper_of_a_deleted_server();
-    assert!(!erased(&part.done_by(&["a@h", "c@h"])), "one is not enough");
-    assert!(is_clean(&install_next(&mut part)));
-    assert!(!erased(&part.hear("a@h", done(true))));
-    assert!(erased(&part.hear("c@h", done(true))), "the others are told");
-    assert_eq!(part.engine.record(&part.key), None);
+    let mut shard = keeper_of_a_deleted_server();
+    assert!(
+        !erased(&shard.done_by(&["a@h", "c@h"])),
+        "one is not enough"
+    );
+    assert!(is_clean(&install_next(&mut shard)));
+    assert!(!erased(&shard.hear("a@h", done(true))));
+    assert!(
+        erased(&shard.hear("c@h", done(true))),
+        "the others are told"
+    );
+    assert_eq!(shard.engine.record(&shard.key), None);
 }
 
 #[test]
 fn it_stays_while_a_member_may_have_an_older_copy_or_an_old_request() {
-    let mut part = keeper_of_a_deleted_server();
-    part.done_by(&["a@h", "c@h"]);
-    install_next(&mut part);
-    part.hear("a@h", done(false));
-    assert!(!erased(&part.hear("c@h", done(true))));
-    assert!(part.engine.record(&part.key).is_some());
+    let mut shard = keeper_of_a_deleted_server();
+    shard.done_by(&["a@h", "c@h"]);
+    install_next(&mut shard);
+    shard.hear("a@h", done(false));
+    assert!(!erased(&shard.hear("c@h", done(true))));
+    assert!(shard.engine.record(&shard.key).is_some());
     // After two more views, the tombstone is dropped.
-    install_next(&mut part);
-    part.done_by(&["a@h", "c@h"]);
-    install_next(&mut part);
-    assert!(erased(&part.done_by(&["a@h", "c@h"])));
+    install_next(&mut shard);
+    shard.done_by(&["a@h", "c@h"]);
+    install_next(&mut shard);
+    assert!(erased(&shard.done_by(&["a@h", "c@h"])));
 }
 
 #[test]
 fn it_stays_where_this_node_has_not_completed_the_barrier_before() {
-    let mut part = keeper_of_a_deleted_server();
-    assert!(!is_clean(&install_next(&mut part)));
-    assert!(!erased(&part.done_by(&["a@h", "c@h"])));
+    let mut shard = keeper_of_a_deleted_server();
+    assert!(!is_clean(&install_next(&mut shard)));
+    assert!(!erased(&shard.done_by(&["a@h", "c@h"])));
 }
 
 #[test]
 fn a_node_that_waits_for_an_answer_from_an_earlier_view_says_so() {
-    let mut part = keeper_of_a_deleted_server();
-    part.done_by(&["a@h", "c@h"]);
-    part.key = ranked(&["c@h", "a@h", "b@h"]);
-    part.ask(1, request(1));
-    let rest = part.key.clone();
-    part.key = ranked(&["a@h", "b@h", "c@h"]);
+    let mut shard = keeper_of_a_deleted_server();
+    shard.done_by(&["a@h", "c@h"]);
+    shard.key = ranked(&["c@h", "a@h", "b@h"]);
+    shard.ask(1, request(1));
+    let rest = shard.key.clone();
+    shard.key = ranked(&["a@h", "b@h", "c@h"]);
     // A request that has no answer when the next view is installed counts as old in the view after that.
-    assert!(is_clean(&install_next(&mut part)));
-    part.done_by(&["a@h", "c@h"]);
+    assert!(is_clean(&install_next(&mut shard)));
+    shard.done_by(&["a@h", "c@h"]);
     let owner = id("c@h");
-    part.hear("c@h", Msg::OwnerIs { key: rest, owner });
-    install_next(&mut part);
-    part.done_by(&["a@h", "c@h"]);
-    assert!(!is_clean(&install_next(&mut part)));
+    shard.hear("c@h", Msg::OwnerIs { key: rest, owner });
+    install_next(&mut shard);
+    shard.done_by(&["a@h", "c@h"]);
+    assert!(!is_clean(&install_next(&mut shard)));
 }
 
 #[test]
 fn only_the_version_that_is_meant_is_erased() {
-    let mut part = keeper_of_a_deleted_server();
-    let erase = |part: &Fixture, ver| Msg::Erase {
-        key: part.key.clone(),
+    let mut shard = keeper_of_a_deleted_server();
+    let erase = |shard: &Fixture, ver| Msg::Erase {
+        key: shard.key.clone(),
         gen_: Epoch(1),
         ver,
     };
-    part.hear("a@h", erase(&part, 6));
-    assert!(part.engine.record(&part.key).is_some());
-    part.hear("a@h", erase(&part, 7));
-    assert_eq!(part.engine.record(&part.key), None);
-    part.hear("a@h", part.hold(1, 7, "\x01state"));
-    part.hear("a@h", erase(&part, 7));
-    assert!(part.engine.record(&part.key).is_some(), "it has a state");
+    shard.hear("a@h", erase(&shard, 6));
+    assert!(shard.engine.record(&shard.key).is_some());
+    shard.hear("a@h", erase(&shard, 7));
+    assert_eq!(shard.engine.record(&shard.key), None);
+    shard.hear("a@h", shard.hold(1, 7, "\x01state"));
+    shard.hear("a@h", erase(&shard, 7));
+    assert!(shard.engine.record(&shard.key).is_some(), "it has a state");
 }
 
 /// Installs the next view, which all members complete.
-fn complete_next(part: &mut Fixture) -> Vec<Effect> {
-    install_next(part);
-    part.done_by(&["a@h", "c@h"])
+fn complete_next(shard: &mut Fixture) -> Vec<Effect> {
+    install_next(shard);
+    shard.done_by(&["a@h", "c@h"])
 }
 
-fn wait(part: &mut Fixture, ticks: u64) -> bool {
+fn wait(shard: &mut Fixture, ticks: u64) -> bool {
     (0..ticks).fold(false, |wanted, _| {
-        part.step(Input::Tick);
-        wanted | part.engine.wants_view()
+        shard.step(Input::Tick);
+        wanted | shard.engine.wants_view()
     })
 }
 
 #[test]
 fn it_stays_as_long_as_clients_may_try_again_however_many_views_come() {
     let dropped_after = |planted: Planted| {
-        let mut part = Fixture::of("b@h");
-        part.engine = part.engine.clone().with_blanks_for(10);
-        part.engine.plant(planted);
-        part.hear("a@h", part.hold(1, 7, BLANK));
+        let mut shard = Fixture::of("b@h");
+        shard.engine = shard.engine.clone().with_blanks_for(10);
+        shard.engine.plant(planted);
+        shard.hear("a@h", shard.hold(1, 7, BLANK));
         (0..20).find(|_| {
-            wait(&mut part, 1);
-            erased(&complete_next(&mut part))
+            wait(&mut shard, 1);
+            erased(&complete_next(&mut shard))
         })
     };
     assert_eq!(dropped_after(Planted::NONE), Some(10));
@@ -143,16 +149,16 @@ fn it_stays_as_long_as_clients_may_try_again_however_many_views_come() {
 }
 
 #[test]
-fn a_part_with_blanks_wants_a_view_from_time_to_time() {
-    let mut part = Fixture::of("b@h");
-    part.engine = part.engine.clone().with_blanks_for(10);
-    complete_next(&mut part);
-    assert!(!wait(&mut part, 30), "there is none");
-    part.hear("a@h", part.hold(1, 7, BLANK));
-    complete_next(&mut part);
-    assert!(!wait(&mut part, 9));
-    assert!(wait(&mut part, 1));
-    assert!(erased(&complete_next(&mut part)));
+fn a_shard_with_tombstones_wants_a_view_from_time_to_time() {
+    let mut shard = Fixture::of("b@h");
+    shard.engine = shard.engine.clone().with_blanks_for(10);
+    complete_next(&mut shard);
+    assert!(!wait(&mut shard, 30), "there is none");
+    shard.hear("a@h", shard.hold(1, 7, BLANK));
+    complete_next(&mut shard);
+    assert!(!wait(&mut shard, 9));
+    assert!(wait(&mut shard, 1));
+    assert!(erased(&complete_next(&mut shard)));
 }
 
 #[test]
