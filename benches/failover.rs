@@ -36,18 +36,23 @@ enum Loss {
     Kill,
     KillUnwitnessed,
     Freeze,
-    Cut,
+    Partition,
 }
 
 impl Loss {
-    const ALL: [Self; 4] = [Self::Kill, Self::KillUnwitnessed, Self::Freeze, Self::Cut];
+    const ALL: [Self; 4] = [
+        Self::Kill,
+        Self::KillUnwitnessed,
+        Self::Freeze,
+        Self::Partition,
+    ];
 
     fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill -9",
             Self::KillUnwitnessed => "kill -9, no guardian",
             Self::Freeze => "SIGSTOP",
-            Self::Cut => "cable pulled, nobody is told",
+            Self::Partition => "cable pulled, nobody is told",
         }
     }
 }
@@ -104,7 +109,7 @@ fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     match loss {
         Loss::Kill | Loss::Freeze => Ok((None, Cluster::start(3))),
         Loss::KillUnwitnessed => Ok((None, Cluster::unguarded(3))),
-        Loss::Cut => {
+        Loss::Partition => {
             let (machines, cluster) = Cluster::on_machines(&NODES, |spec| spec)?;
             Ok((Some(machines), cluster))
         }
@@ -126,8 +131,8 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
                 cluster.stop("a");
                 None
             }
-            Loss::Cut => {
-                machines.as_ref().expect("machines").cut("a");
+            Loss::Partition => {
+                machines.as_ref().expect("machines").unplug("a");
                 None
             }
         };

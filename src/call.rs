@@ -391,7 +391,7 @@ pub(crate) trait Calls: Send + Sync {
     ///
     /// # Errors
     /// The call must not be made.
-    fn begin_sure(&self) -> Result<Epoch, CallError> {
+    fn begin_durable(&self) -> Result<Epoch, CallError> {
         Ok(Epoch(0))
     }
 
@@ -518,7 +518,7 @@ impl Handler {
     }
 
     /// Records that one of the handler's calls failed.
-    pub(crate) fn note_failure(&self, error: &CallError) {
+    pub(crate) fn record_failure(&self, error: &CallError) {
         *lock(&self.failure) = Some(error.clone());
     }
 

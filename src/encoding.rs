@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_cut_off_or_left_over_are_an_error() {
+    fn truncated_or_trailing_bytes_are_an_error() {
         let written = write(&vec!["a long enough text"; 20]).expect("it is written");
         for end in 0..written.len() {
             assert!(read::<Vec<String>>(&written[..end]).is_err());

@@ -122,8 +122,8 @@ mod tests {
                     continue;
                 }
                 files += 1;
-                let folder = page.parent().expect("a directory");
-                assert!(folder.join(path).exists(), "{}: {link}", page.display());
+                let dir = page.parent().expect("a directory");
+                assert!(dir.join(path).exists(), "{}: {link}", page.display());
             }
         }
         assert!(files > 0, "the pages link to each other");

@@ -58,9 +58,9 @@ use crate::net::cookie::Cookie;
 use crate::net::names::PeerSpec;
 use crate::net::registry::{Claim, Registry};
 use crate::net::resolve::resolve;
-use crate::net::{Counters, Cuts, DialError, Net, NetConfig, incarnation};
+use crate::net::{Counters, DialError, Net, NetConfig, Partitions, incarnation};
 use crate::protocol::defect::Planted;
-use crate::protocol::disks::Folder;
+use crate::protocol::disks::StoreInfo;
 use crate::protocol::engine::Request;
 use crate::protocol::members::{Failure, Members, Memory, Status};
 use crate::protocol::site::Site;
@@ -80,7 +80,7 @@ pub struct NodeBuilder {
     commands: Commands,
     planted: Planted,
     /// The simulated network partitions of a test.
-    cuts: Option<Arc<Cuts>>,
+    partitions: Option<Arc<Partitions>>,
 }
 
 /// The function that answers the commands of attached shells.
@@ -250,15 +250,15 @@ impl NodeBuilder {
     /// Simulates power loss: when the node ends, its disk loses everything that was not fsynced.
     #[doc(hidden)]
     #[must_use]
-    pub fn play_power_cuts(mut self) -> Self {
-        self.platform.disk.plays_power_cuts = true;
+    pub fn simulate_power_losses(mut self) -> Self {
+        self.platform.disk.simulates_power_losses = true;
         self
     }
 
     /// For tests: sets how long the node waits for a missing store if the others have all the data.
     #[doc(hidden)]
     #[must_use]
-    pub fn wait_for_folders(mut self, patience: Duration) -> Self {
+    pub fn wait_for_stores(mut self, patience: Duration) -> Self {
         self.platform.patience = Some(patience);
         self
     }
@@ -316,7 +316,7 @@ impl NodeBuilder {
     }
 
     /// Puts the node into a test cluster: it gets its name, its peers and its files from `place`.
-    pub(crate) fn in_test(mut self, place: &Config, cuts: &Arc<Cuts>) -> Self {
+    pub(crate) fn in_test(mut self, place: &Config, partitions: &Arc<Partitions>) -> Self {
         let place = place.clone();
         self.config = Config {
             name: place.name,
@@ -328,12 +328,12 @@ impl NodeBuilder {
             ..self.config
         };
         (self.is_solo, self.begins_anew) = (false, false);
-        self.cuts = Some(Arc::clone(cuts));
+        self.partitions = Some(Arc::clone(partitions));
         self.platform.budget.ignores_process = true;
         self.platform
             .rebalancing
             .get_or_insert(Rebalancing::OnRequest);
-        self.play_power_cuts()
+        self.simulate_power_losses()
     }
 
     fn host<G: GenServer>(mut self, hosted: Hosted<G>) -> Self {
@@ -374,7 +374,7 @@ impl NodeBuilder {
             types,
             commands,
             planted,
-            cuts,
+            partitions,
         } = self;
         config.check()?;
         platform.check(!config.connect.is_empty())?;
@@ -395,7 +395,7 @@ impl NodeBuilder {
         }
         // The start runs in a task of its own: if the caller gives up, the node still finishes
         // starting, and then leaves.
-        let started = Node::start(config, platform, begins_anew, known, planted, cuts);
+        let started = Node::start(config, platform, begins_anew, known, planted, partitions);
         let node = match tokio::spawn(started).await {
             Ok(started) => started?,
             Err(error) => match error.try_into_panic() {
@@ -456,7 +456,7 @@ impl Node {
                 Box::pin(async move { node.answer(question).await })
             }),
             planted: Planted::NONE,
-            cuts: None,
+            partitions: None,
         }
     }
 
@@ -466,7 +466,7 @@ impl Node {
         begins_anew: bool,
         types: HashMap<Kind, Arc<dyn ServerType>>,
         planted: Planted,
-        cuts: Option<Arc<Cuts>>,
+        partitions: Option<Arc<Partitions>>,
     ) -> Result<Self, StartError> {
         let name = name_of(&config)?;
         let list = config.connect.iter().map(|peer| {
@@ -503,7 +503,7 @@ impl Node {
             avoid: registry.ports_of_others(&name),
             // Long before the failure detector suspects the peer.
             silence: Duration::from_millis(config.timings.suspicion.0 * 3 / 10),
-            cuts,
+            partitions,
             ..NetConfig::new(cookie)
         };
         let places = Places::new(name.clone(), registry.clone(), list);
@@ -571,7 +571,7 @@ impl Node {
                     .with_begin(platform.begin_with)
                     .with_memory(&memory);
             if let Some(opened) = opened {
-                machine = machine.with_folder(node.start_writer(opened)?);
+                machine = machine.with_store(node.start_writer(opened)?);
             }
             if let Some(patience) = platform.patience {
                 machine = machine.with_patience(Millis(crate::clock::ms_of(patience)));
@@ -610,13 +610,13 @@ impl Node {
             true => blocking(open).await?,
             false => None,
         };
-        let folder = opened.as_ref().map(|(_, folder)| folder);
-        let known = folder.and_then(|folder| folder.note().mark());
+        let store_info = opened.as_ref().map(|(_, store_info)| store_info);
+        let known = store_info.and_then(|store_info| store_info.manifest().mark());
         let cluster = known.map_or(ClusterId(rand::random()), |mark| mark.cluster);
         let addr = SocketAddr::from(([0, 0, 0, 0], 0));
         let mut me = Member {
             hosts: hosts_of(&types)?,
-            folder: folder.map(|folder| folder.id),
+            store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
             ..Member::new(id.clone(), addr.to_string())
         };
@@ -637,10 +637,10 @@ impl Node {
             addr,
             registry: None,
         };
-        let folder = opened.map(|opened| node.start_writer(opened)).transpose()?;
+        let store_info = opened.map(|opened| node.start_writer(opened)).transpose()?;
         node.start_shards(&view, runners).await?;
         let shared = Arc::clone(&node.shared);
-        let Some(folder) = folder else {
+        let Some(store_info) = store_info else {
             // There is no membership, so close its inbox: no caller must wait for an answer from
             // it.
             shared.members.close();
@@ -648,7 +648,7 @@ impl Node {
             return Ok(node);
         };
         let actor = SoloActor { shared };
-        let actor = Actor::spawn_linked(None, actor, (view, folder), node.life.root.clone());
+        let actor = Actor::spawn_linked(None, actor, (view, store_info), node.life.root.clone());
         node.shared.members.bind(actor.await.map_err(failed)?.0);
         tokio::select! {
             _ = node.wait_for(|view| view.status == Status::Serving) => {}
@@ -658,18 +658,21 @@ impl Node {
     }
 
     /// Starts the disk writer thread, before the shards. Returns the store's description.
-    fn start_writer(&self, (store, folder): (Store, Folder)) -> Result<Folder, StartError> {
+    fn start_writer(
+        &self,
+        (store, store_info): (Store, StoreInfo),
+    ) -> Result<StoreInfo, StartError> {
         let shared = &self.shared;
         let (shards, members) = (shared.shards.clone(), Arc::clone(&shared.members));
         let writer = Writer::start(
             shared.name.clone(),
-            (store, folder.note().clone()),
+            (store, store_info.manifest().clone()),
             shards,
             members,
         );
         let no_thread = |error| StartError::Other(format!("no thread for the disk: {error}"));
         shared.set_writer(writer.map_err(no_thread)?);
-        Ok(folder)
+        Ok(store_info)
     }
 
     /// Starts the ractor actors of the shards, and the ticker.
@@ -1098,7 +1101,7 @@ impl Node {
     /// Simulates a crash of the node's process: the others are not notified, and nothing that still
     /// runs reaches them.
     pub(crate) async fn crash(&self) {
-        self.cut_power();
+        self.lose_power();
         self.shared.begin_leave();
         if let Some(net) = self.shared.net() {
             net.crash().await;
@@ -1114,8 +1117,11 @@ impl Node {
     }
 
     /// Simulates a power loss: no further write reaches the node's disk.
-    pub(crate) fn cut_power(&self) {
-        self.shared.writer().into_iter().for_each(Writer::cut_power);
+    pub(crate) fn lose_power(&self) {
+        self.shared
+            .writer()
+            .into_iter()
+            .for_each(Writer::simulate_power_loss);
     }
 
     /// Kills an internal ractor actor of the node, for fault-injection tests.

@@ -218,8 +218,8 @@ pub(crate) struct Messages<'a> {
 
 impl<'a> Messages<'a> {
     fn take(&mut self) -> Result<Read<'a>, DecodeError> {
-        let cut_off = malformed(self.rest, "a whole message");
-        let msg = growing::next(&mut self.rest).ok_or(cut_off)?;
+        let truncated = malformed(self.rest, "a whole message");
+        let msg = growing::next(&mut self.rest).ok_or(truncated)?;
         if let [PUT | HOLD, ..] = msg {
             return read_copy(msg).ok_or(malformed(msg, "a copy of an actor with a valid key"));
         }

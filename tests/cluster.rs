@@ -66,7 +66,7 @@ async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
 }
 
 #[tokio::test]
-async fn a_node_between_two_that_are_cut_off_from_each_other_comes_back() -> Res {
+async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() -> Res {
     let cluster = counters(3).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
     cluster.cut(0, 1);
@@ -133,7 +133,7 @@ async fn what_was_answered_survives_each_node() -> Res {
 }
 
 #[tokio::test]
-async fn a_node_that_is_cut_off_answers_nobody_and_comes_back() -> Res {
+async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
     let cluster = counters(3).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
     cluster.cut(0, 1);

@@ -155,7 +155,7 @@ async fn flush(node: &Node) -> Res {
     Ok(())
 }
 
-async fn cut_power_and_start(cluster: &Cluster) -> Res {
+async fn power_cycle(cluster: &Cluster) -> Res {
     cluster.power_off().await;
     cluster.power_on().await
 }
@@ -181,7 +181,7 @@ fn records_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn a_change_that_is_older_than_the_disks_are_behind_survives_a_power_cut() -> Res {
+async fn a_change_that_is_older_than_the_disk_lag_survives_a_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     for total in 1..=3 {
         let node = cluster.node(total as usize - 1);
@@ -193,7 +193,7 @@ async fn a_change_that_is_older_than_the_disks_are_behind_survives_a_power_cut()
             disks.len() == 3 && behind.all(|behind| behind.is_some_and(|it| it < age))
         })
         .await;
-        cut_power_and_start(&cluster).await?;
+        power_cycle(&cluster).await?;
     }
     add_to_all::<Counter>(&cluster.node(0), 0, 3).await
 }
@@ -204,7 +204,7 @@ async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
     let id = cluster.node(0).view().cluster;
     add_to_all::<Counter>(&cluster.node(0), 7, 7).await?;
     flush(&cluster.node(0)).await?;
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     let view = cluster.node(0).view();
     assert_eq!((view.cluster, view.possible_loss), (id, Vec::new()));
     cluster.kill(0).await;
@@ -241,12 +241,12 @@ async fn a_timer_that_was_due_while_the_power_was_off_rings_once() -> Res {
 }
 
 #[tokio::test]
-async fn the_id_of_a_call_still_counts_after_a_power_cut() -> Res {
+async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let order = |node, id: u64| server::<Counter>(&cluster.node(node), "shop").with_id(id);
     assert_eq!(add(&order(0, 1), 5).await?, 5);
     assert_eq!(add(&order(0, 2).sure(), 5).await?, 10);
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     assert_eq!(add(&order(1, 1), 5).await?, 5, "the first answer");
     assert_eq!(add(&order(2, 3), 1).await?, 11);
     Ok(())
@@ -269,7 +269,7 @@ async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_
     }
     flush(&node).await?;
     for _ in 0..2 {
-        cut_power_and_start(&cluster).await?;
+        power_cycle(&cluster).await?;
         for key in 0..SERVERS {
             let found = cluster.node(2).whereis::<Counter>(&key.to_string()).await?;
             assert_eq!(found, None, "actor {key}");
@@ -281,7 +281,7 @@ async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_
 /// An external database may have seen a version that the power loss rolled back. It must still
 /// accept the next one.
 #[tokio::test]
-async fn versions_grow_also_past_those_that_a_power_cut_took() -> Res {
+async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let mut last = Version::default();
     for round in 0..3 {
@@ -291,17 +291,17 @@ async fn versions_grow_also_past_those_that_a_power_cut_took() -> Res {
             assert!(version > last, "{version:?} after {last:?}");
             last = version;
         }
-        cut_power_and_start(&cluster).await?;
+        power_cycle(&cluster).await?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn nodes_without_a_disk_write_no_folder_and_begin_empty() -> Res {
+async fn nodes_without_a_disk_write_no_store_and_begin_empty() -> Res {
     let (cluster, data) = three_with_data(|config| Node::builder(config).register(Counter)).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
     assert_eq!(cluster.node(0).disks(), []);
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(0), 0, 0).await?;
     for entry in std::fs::read_dir(data)? {
         let path = entry?.path();

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `Disks` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
 //! | `Note`, `Cut::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
-//! | `Roll`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, reimplemented in `views.rs` |
+//! | `RecoveryPlan`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, reimplemented in `views.rs` |
 //! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
 //!
 //! A checkpoint is atomic. An operator forgets only nodes whose machines or stores are gone, and
@@ -54,10 +54,10 @@ struct Config {
     /// The change deletes x.
     deletes: bool,
     /// The change is a durable call.
-    is_sure: bool,
+    is_durable: bool,
     kills: bool,
     /// A running member may be evicted.
-    cuts_off: bool,
+    evicts: bool,
     /// Stores may be lost, and one machine may be lost permanently.
     loses: bool,
     /// Disks may be full, and are given up.
@@ -83,9 +83,9 @@ const STILL: Config = Config {
     a_joins: false,
     changes: false,
     deletes: false,
-    is_sure: false,
+    is_durable: false,
     kills: false,
-    cuts_off: false,
+    evicts: false,
     loses: false,
     fills: false,
     hangs: false,
@@ -153,7 +153,7 @@ const GONE_ON: Config = Config {
         Step::Barrier,
         Step::Change(0),
         Step::WriteAll,
-        Step::Mishap(Mishap::PowerCut),
+        Step::Mishap(Mishap::PowerLoss),
     ],
     fills: true,
     has_patience: true,
@@ -164,20 +164,20 @@ const GONE_ON: Config = Config {
 const OUTDATED: Config = Config {
     mishaps: 4,
     opening: &[
-        Step::CopyFolder,
-        Step::Mishap(Mishap::PowerCut),
+        Step::CopyStore,
+        Step::Mishap(Mishap::PowerLoss),
         Step::Restore(world::ALL),
         Step::Barrier,
         Step::WriteAll,
-        Step::Mishap(Mishap::PowerCut),
+        Step::Mishap(Mishap::PowerLoss),
         Step::Mishap(Mishap::PutCopyBack),
     ],
     changes: false,
     refuses: false,
     ..OLD_COPY
 };
-const SURE: Config = Config {
-    is_sure: true,
+const DURABLE: Config = Config {
+    is_durable: true,
     loses: true,
     ..CHANGE
 };
@@ -216,7 +216,7 @@ fn check_at_night(config: Config, states_min: usize) {
 fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
     check(
         Config {
-            cuts_off: true,
+            evicts: true,
             ..KILLS
         },
         23_740,
@@ -224,12 +224,12 @@ fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
 }
 
 #[test]
-fn survivors_that_are_no_majority_wait_for_the_folders_whatever_the_terms_say() {
+fn survivors_that_are_no_majority_wait_for_the_stores_whatever_the_cluster_config_says() {
     check(CONTINUE, 22_180);
 }
 
 #[test]
-fn nothing_is_lost_in_three_kills_or_power_cuts() {
+fn nothing_is_lost_in_three_kills_or_power_losses() {
     check_at_night(
         Config {
             mishaps: 3,
@@ -251,7 +251,7 @@ fn a_server_that_has_moved_stays_deleted() {
 }
 
 #[test]
-fn a_server_that_moves_stands_the_loss_of_a_folder() {
+fn an_actor_that_moves_survives_the_loss_of_a_store() {
     check(MOVE_AND_LOSS, 122_229);
 }
 
@@ -279,7 +279,7 @@ fn a_server_that_has_moved_stays_deleted_though_disks_are_full() {
 }
 
 #[test]
-fn what_goes_with_lost_folders_is_told() {
+fn what_is_lost_with_stores_is_reported() {
     check_at_night(
         Config {
             has_patience: true,
@@ -290,13 +290,13 @@ fn what_goes_with_lost_folders_is_told() {
 }
 
 #[test]
-fn what_goes_with_an_old_copy_of_a_folder_is_told() {
+fn what_is_lost_with_an_old_copy_of_a_store_is_reported() {
     check_at_night(OLD_COPY, 100_000);
 }
 
 #[test]
-fn a_sure_answer_stands_the_loss_of_a_folder() {
-    check(SURE, 3_098);
+fn a_durable_reply_survives_the_loss_of_a_store() {
+    check(DURABLE, 3_098);
 }
 
 #[cfg(debug_assertions)]

@@ -12,7 +12,7 @@
 //! | --- | --- |
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
 //! | `Outage`, `View` | `Copies`, `Losses::judge`, `outages.rs` and `Restore::next_view`, reimplemented in `cluster.rs` |
-//! | `Roll`, with the view that it restores | the agreement and the barrier, which take one step each |
+//! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
 //! | `Disks` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
 //! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs` run the shipped membership and engine.
@@ -55,7 +55,7 @@ struct Config {
     /// The cluster takes these steps first. The actors get their calls in between.
     opening: &'static [Step],
     /// How often all nodes may lose power.
-    power_cuts: u32,
+    power_losses: u32,
     /// How many views may be installed only so that tombstones can be dropped.
     renewals: u32,
     has_operator: bool,
@@ -73,7 +73,7 @@ const TWO_OF_FIVE: Config = Config {
     fallible: "de",
     crashes: 2,
     opening: &[],
-    power_cuts: 0,
+    power_losses: 0,
     renewals: 0,
     has_operator: false,
     rankings: &["deab", "daeb", "adeb", "dab", "adb", "ab"],
@@ -181,7 +181,7 @@ fn a_node_that_has_brought_its_store_back_may_crash_again() {
 #[test]
 fn an_outage_outlasts_a_power_loss() {
     let config = Config {
-        power_cuts: 1,
+        power_losses: 1,
         calls: 0,
         rankings: &["deab", "daeb"],
         ..TWO_OF_FIVE
@@ -192,7 +192,7 @@ fn an_outage_outlasts_a_power_loss() {
 #[test]
 fn a_store_that_lacks_copies_does_not_stand_in_after_a_power_loss() {
     let config = Config {
-        power_cuts: 1,
+        power_losses: 1,
         calls: 0,
         rankings: &["deab", "edab"],
         opening: NEWCOMER_IS_BACK,

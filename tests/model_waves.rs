@@ -1,12 +1,12 @@
 //! The drain of a full shutdown, model-checked: no node stops while a cast is outstanding that
 //! belongs to a chain of at most [`CHAIN_MAX`] casts.
 //!
-//! The [`Waves`] are the shipped code. The chain begins with a timer, which may fire on any node
+//! The [`DrainPhases`] are the shipped code. The chain begins with a timer, which may fire on any node
 //! that has not muted its timers yet. That is later than any call of a client. Each handler runs on
 //! any node, and pings are delayed arbitrarily.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{CHAIN_MAX, Step, Waves};
+use statekeeper::protocol::disks::{CHAIN_MAX, DrainPhases, Step};
 use stateright::{Checker, Model, Property};
 
 use crate::support::depth::at_depth;
@@ -24,7 +24,7 @@ struct Config {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Node {
-    waves: Waves,
+    drain: DrainPhases,
     step: Option<Step>,
     /// The drain phase that it has last heard from each node.
     heard: Vec<u8>,
@@ -59,7 +59,7 @@ impl Config {
         let node = &mut nodes[me];
         let others = (0..self.nodes).filter(|it| *it != me);
         let step = node
-            .waves
+            .drain
             .step(others.map(|it| node.heard[it]), self.planted);
         node.step = step.or(node.step);
         node.rings &= step.is_none();
@@ -72,7 +72,7 @@ impl Model for Config {
 
     fn init_states(&self) -> Vec<State> {
         let node = Node {
-            waves: Waves::FIRST,
+            drain: DrainPhases::FIRST,
             step: None,
             heard: vec![0; self.nodes],
             rings: true,
@@ -91,7 +91,7 @@ impl Model for Config {
             if node.step == Some(Step::AwaitQuiet) && !has_open {
                 actions.push(Action::Quiet(me));
             }
-            let has_news = |it: &usize| *it != me && node.heard[*it] < nodes[*it].waves.wave();
+            let has_news = |it: &usize| *it != me && node.heard[*it] < nodes[*it].drain.phase();
             let with_news = (0..self.nodes).filter(has_news);
             actions.extend(with_news.map(|from| Action::Hear(me, from)));
         }
@@ -114,7 +114,7 @@ impl Model for Config {
             }
             (Action::Handle(_), _) => chain = Chain::Ended,
             (Action::Quiet(me), _) => {
-                nodes[me].waves.on_quiet();
+                nodes[me].drain.on_quiet();
                 nodes[me].step = None;
                 self.drive(&mut nodes, me);
             }
@@ -166,5 +166,5 @@ fn a_longer_chain_may_be_cut() {
 #[test]
 fn a_node_that_goes_on_without_the_others_misses_their_casts() {
     use statekeeper::protocol::defect::Defect;
-    check(2, 1, Defect::WavesAlone.into()).assert_any_discovery(ARRIVES);
+    check(2, 1, Defect::DrainsAlone.into()).assert_any_discovery(ARRIVES);
 }

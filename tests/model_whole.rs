@@ -15,7 +15,7 @@ const NOTHING: Budget = Budget {
     crashes: 0,
     obituaries: 0,
     restarts: 0,
-    cuts: 0,
+    partitions: 0,
     forgets: 0,
     leaves: 0,
     rests: 0,
@@ -33,7 +33,7 @@ const THREE: Cfg = Cfg {
     budget: NOTHING,
     ticks: 20,
     heal_ticks: 14,
-    cut_ticks: 6,
+    partition_ticks: 6,
     planted: Planted::NONE,
 };
 
@@ -151,10 +151,10 @@ fn a_witnessed_crash() {
 }
 
 #[test]
-fn a_node_cut_off_is_evicted_and_comes_back() {
+fn a_partitioned_node_is_evicted_and_comes_back() {
     let budget = Budget {
         requests: 1,
-        cuts: 1,
+        partitions: 1,
         holds: 1,
         ..NOTHING
     };
@@ -166,10 +166,10 @@ fn a_node_cut_off_is_evicted_and_comes_back() {
 }
 
 #[test]
-fn both_sides_of_a_cut_are_asked() {
+fn both_sides_of_a_partition_are_asked() {
     let budget = Budget {
         requests: 2,
-        cuts: 1,
+        partitions: 1,
         ..NOTHING
     };
     holds(
@@ -424,10 +424,10 @@ mod defects {
 
     use super::*;
 
-    const CUT: Cfg = Cfg {
+    const PARTITION: Cfg = Cfg {
         budget: Budget {
             requests: 2,
-            cuts: 1,
+            partitions: 1,
             ..NOTHING
         },
         ..THREE
@@ -452,17 +452,24 @@ mod defects {
 
     #[test]
     fn an_evicted_identity_that_comes_back_is_seen() {
-        violates(checks::V2, Defect::Readmit, CUT);
+        violates(checks::V2, Defect::Readmit, PARTITION);
     }
 
     #[test]
     fn a_lost_connection_that_counts_as_a_death_lets_an_evicted_node_serve() {
-        violates(checks::L1, Defect::WrongDead, CUT);
+        violates(checks::L1, Defect::WrongDead, PARTITION);
     }
 
     #[test]
     fn a_lost_connection_that_counts_as_a_death_forks_a_pair() {
-        violates(checks::V1, Defect::WrongDead, Cfg { nodes: 2, ..CUT });
+        violates(
+            checks::V1,
+            Defect::WrongDead,
+            Cfg {
+                nodes: 2,
+                ..PARTITION
+            },
+        );
     }
 
     #[test]
@@ -472,7 +479,7 @@ mod defects {
 
     #[test]
     fn authority_without_a_barrier_is_surprised() {
-        violates(checks::UNBROKEN, Defect::NoBarrier, CUT);
+        violates(checks::UNBROKEN, Defect::NoBarrier, PARTITION);
     }
 
     #[test]

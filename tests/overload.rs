@@ -96,7 +96,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn note(&mut self, key: &str, result: Result<u64, CallError>) {
+    fn record(&mut self, key: &str, result: Result<u64, CallError>) {
         match result {
             Ok(_) => *self.acknowledged.entry(key.to_owned()).or_default() += 1,
             Err(CallError::Unknown { .. } | CallError::Lost) => {
@@ -200,7 +200,7 @@ async fn flood(node: &Node, count: usize) -> Tally {
             let player = node.server::<Player>(&key);
             let ballast = " ".repeat(ballast());
             let result = player.call(|to| Call::Reward(ballast, to)).await;
-            tally_of.lock().expect("a tally").note(&key, result);
+            tally_of.lock().expect("a tally").record(&key, result);
         });
         if (&mut call).now_or_never().is_none() {
             open.spawn(call);

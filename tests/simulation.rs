@@ -94,7 +94,7 @@ const OF_MEMORY: [Defect; 2] = [Defect::WriteWithoutKeeper, Defect::NewcomerUnwa
 const OF_OUTAGES: [Defect; 4] = [
     Defect::OutageIgnored,
     Defect::AnyCopyProves,
-    Defect::HorizonMovesInOutage,
+    Defect::GcDuringOutage,
     Defect::TimeGivesUp,
 ];
 
@@ -105,7 +105,7 @@ const OF_DISKS: [Defect; 6] = [
     Defect::OldCopyUnseen,
     Defect::JoinerKeeps,
     Defect::BaseWithoutRound,
-    Defect::SureOnOne,
+    Defect::DurableOnOne,
     Defect::AnswersFirst,
 ];
 
@@ -131,7 +131,7 @@ const UNSEEN: [Defect; 44] = [
     Defect::ReadWithoutLoss,
     Defect::BarrierSkipsRead,
     Defect::SurplusDroppedEarly,
-    Defect::WavesAlone,
+    Defect::DrainsAlone,
     Defect::FullDiskWitness,
     Defect::FailureEndsRounds,
     Defect::NoEpochCheckOnPut,
@@ -161,9 +161,9 @@ const UNSEEN: [Defect; 44] = [
     Defect::PromiseForgotten,
     Defect::KeepersPresumed,
     Defect::BlankForgotten,
-    Defect::FirstFoldersGoOn,
+    Defect::FirstStoresRestore,
     Defect::LatestUnawaited,
-    Defect::StaleFolderCounts,
+    Defect::StaleStoreCounts,
     Defect::BlankBeforeDisks,
     Defect::SurvivorsGoOn,
     Defect::RemovedAtOnce,
@@ -215,7 +215,7 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
 }
 
 #[test]
-fn disks_bring_a_cluster_back_after_power_cuts() {
+fn disks_bring_a_cluster_back_after_power_losses() {
     play_all(
         "disks",
         power::run,

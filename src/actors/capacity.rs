@@ -75,7 +75,7 @@ impl Shared {
     }
 
     /// Passes the members of a view to memory admission control and the rebalancer.
-    pub(super) fn note_members(&self, view: &View) {
+    pub(super) fn set_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
         lock(&self.rebalancer).install(view);
     }

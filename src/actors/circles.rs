@@ -69,7 +69,7 @@ impl Drop for Noted<'_> {
 }
 
 impl OpenCalls {
-    fn note(&self, call: HandlersCall, at: Key) -> Noted<'_> {
+    fn register(&self, call: HandlersCall, at: Key) -> Noted<'_> {
         let number = call.number;
         let mut open = lock(&self.0);
         let of_handler = open.entry(call.caller).or_default();
@@ -92,7 +92,7 @@ pub(crate) async fn answer<T>(
     at: Key,
     answer: impl Future<Output = T>,
 ) -> T {
-    let _noted = open.note(call, at.clone());
+    let _noted = open.register(call, at.clone());
     tokio::select! {
         biased;
         answer = answer => answer,

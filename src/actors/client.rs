@@ -173,7 +173,7 @@ impl Calls for NodeCalls {
         self.shared.leaving.load(Ordering::Acquire)
     }
 
-    fn begin_sure(&self) -> Result<Epoch, CallError> {
+    fn begin_durable(&self) -> Result<Epoch, CallError> {
         if !self.is_inside {
             self.shared.shard_that_serves(0)?;
         }
@@ -309,8 +309,8 @@ impl Calls for WeakNodeCalls {
         }
     }
 
-    fn begin_sure(&self) -> Result<Epoch, CallError> {
-        self.upgrade()?.begin_sure()
+    fn begin_durable(&self) -> Result<Epoch, CallError> {
+        self.upgrade()?.begin_durable()
     }
 
     fn on_disk(

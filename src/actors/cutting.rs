@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use crate::disk::Batch;
-use crate::protocol::disks::Cut;
-use crate::protocol::engine::{CutEnd, Records, Walk};
+use crate::protocol::disks::Checkpoint;
+use crate::protocol::engine::{CheckpointEnd, Records, Walk};
 use crate::protocol::part::Shard;
 
 /// A batch that goes back and forth between a shard and the writer thread, until the shard has
@@ -16,7 +16,7 @@ pub(crate) struct Job {
     pub(super) shard: usize,
     pub(super) batch: Batch,
     pub(super) outcome: Outcome,
-    cut: Arc<Cut>,
+    checkpoint: Arc<Checkpoint>,
     walk: Option<Walk>,
     has_begun: bool,
     back: Sender<Box<Job>>,
@@ -26,7 +26,7 @@ pub(crate) struct Job {
 #[derive(Clone, Copy)]
 pub(super) enum Outcome {
     Unfinished,
-    Ended(CutEnd),
+    Ended(CheckpointEnd),
     /// The shard has lost the memory that the checkpoint was for.
     Void,
 }
@@ -34,7 +34,7 @@ pub(super) enum Outcome {
 impl Job {
     pub(super) fn new(
         shard: usize,
-        cut: Arc<Cut>,
+        checkpoint: Arc<Checkpoint>,
         walk: Option<Walk>,
         batch: Batch,
         back: Sender<Box<Self>>,
@@ -43,7 +43,7 @@ impl Job {
             shard,
             batch,
             outcome: Outcome::Unfinished,
-            cut,
+            checkpoint,
             walk,
             has_begun: false,
             back,
@@ -54,9 +54,9 @@ impl Job {
     /// batch is full or the checkpoint has ended.
     pub(super) fn go_on(mut self: Box<Self>, shard: &mut Shard) -> Option<Box<Self>> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            shard.begin_cut(&self.cut, self.walk);
+            shard.begin_checkpoint(&self.checkpoint, self.walk);
         }
-        if !shard.engine().is_cutting(self.cut.number) {
+        if !shard.engine().is_checkpointing(self.checkpoint.number) {
             self.outcome = Outcome::Void;
         } else if let Some(end) = shard.copy_next(&mut self.batch) {
             self.outcome = Outcome::Ended(end);

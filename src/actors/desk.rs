@@ -11,7 +11,7 @@ use crate::clock::Utc;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::disks::{Effect, Input, Standing};
-use crate::protocol::engine::Stock;
+use crate::protocol::engine::RecoveredRecords;
 use crate::protocol::types::{Epoch, Kind, NodeId};
 use crate::protocol::view::{Restored, View};
 
@@ -23,7 +23,7 @@ use super::writer::{Order, Writer};
 /// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
 /// whose call was admitted, and is dropped when that client has given up.
 #[derive(Default)]
-pub(super) struct Desk {
+pub(super) struct StorageDriver {
     /// The records read from this node's disk, while its view waits for stores.
     loaded: Option<Box<Loaded>>,
     /// The clients of the batch that is being made durable. None if no batch is in progress.
@@ -32,7 +32,7 @@ pub(super) struct Desk {
     waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
 }
 
-impl Desk {
+impl StorageDriver {
     /// Handles a message. Returns the input for the durability rules, if one results at once.
     pub(super) fn take(&mut self, shared: &Shared, item: ToDisks) -> Option<Input> {
         match item {
@@ -48,7 +48,7 @@ impl Desk {
                 shared.fail(reason);
                 None
             }
-            ToDisks::Sure { since, port } => {
+            ToDisks::Durable { since, port } => {
                 self.waiting.push((since, port));
                 None
             }
@@ -57,7 +57,7 @@ impl Desk {
 
     /// Returns one input for all waiting clients (group commit), unless an earlier batch is in
     /// progress.
-    pub(super) fn next_sure(&mut self) -> Option<Input> {
+    pub(super) fn next_durable_batch(&mut self) -> Option<Input> {
         // After a view change the rules wait for the barrier, which a degraded cluster does not
         // complete. Later calls need not wait for that barrier, so drop a batch that all its
         // clients have abandoned.
@@ -78,15 +78,21 @@ impl Desk {
         }
         let since = self.waiting.iter().map(|(since, _)| *since).min()?;
         self.asked = Some(self.waiting.drain(..).map(|(_, port)| port).collect());
-        Some(Input::Sure { since })
+        Some(Input::Durable { since })
     }
 
     /// Executes an effect. `view` is the node's latest view.
     pub(super) fn carry_out(&mut self, shared: &Shared, view: &View, effect: Effect) {
         let order = match effect {
             Effect::Read => Order::Read,
-            Effect::Clear { note, sets_aside } => Order::Clear { note, sets_aside },
-            Effect::Cut(cut) => Order::Cut(cut),
+            Effect::Clear {
+                manifest,
+                sets_aside,
+            } => Order::Clear {
+                manifest,
+                sets_aside,
+            },
+            Effect::Checkpoint(checkpoint) => Order::Checkpoint(checkpoint),
             Effect::Restore {
                 has_disk,
                 has_previous,
@@ -94,7 +100,7 @@ impl Desk {
                 off_disk,
             } => {
                 let mut loaded = self.loaded.take();
-                let empty = || vec![Stock::default(); SHARDS];
+                let empty = || vec![RecoveredRecords::default(); SHARDS];
                 let previous = loaded.as_mut().filter(|_| has_previous);
                 let previous = previous.map_or_else(empty, |it| take(&mut it.previous));
                 let loaded = loaded.filter(|_| has_disk);
@@ -102,19 +108,21 @@ impl Desk {
                     tell_restored(shared, restored, loaded.as_deref(), has_memory);
                 }
                 loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
-                let stocks = loaded.map_or_else(empty, |it| it.stocks);
-                for ((shard, stock), previous) in shared.shards.iter().zip(stocks).zip(previous) {
+                let recovered_by_shard = loaded.map_or_else(empty, |it| it.recovered);
+                for ((shard, recovered), previous) in
+                    shared.shards.iter().zip(recovered_by_shard).zip(previous)
+                {
                     // Merge last. Removing an off-disk key after the merge would write its name to
                     // the disk.
-                    let mut stock = Box::new(stock.for_shard(&off_disk, has_memory));
-                    stock.merge(previous.for_shard(&off_disk, has_memory));
-                    shard.inbox.push(ToShard::Restore(stock));
+                    let mut recovered = Box::new(recovered.for_shard(&off_disk, has_memory));
+                    recovered.merge(previous.for_shard(&off_disk, has_memory));
+                    shard.inbox.push(ToShard::Restore(recovered));
                 }
                 return;
             }
             Effect::Stalled => return shared.writer().into_iter().for_each(Writer::mark_stalled),
             Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
-            Effect::Sure(is_on_disk) => {
+            Effect::Durable(is_on_disk) => {
                 for port in self.asked.take().into_iter().flatten() {
                     // The client may have given up.
                     let _ = port.send(is_on_disk);
@@ -204,7 +212,7 @@ fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, 
 
 /// Logs, for each actor type that no member hosts, how many actors of it this node has read.
 fn tell_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
-    let types = loaded.contents.found.note.types.iter();
+    let types = loaded.contents.found.manifest.types.iter();
     let names: BTreeMap<Kind, &str> = types.map(|name| (Kind::of(name), &**name)).collect();
     for (kind, count) in &loaded.servers {
         if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {

@@ -68,7 +68,7 @@ pub(super) struct Driver {
     quiet: Vec<oneshot::Sender<()>>,
     listing: Option<Listing>,
     /// The checkpoint in progress.
-    cutting: Option<Box<Job>>,
+    checkpoint: Option<Box<Job>>,
     /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
@@ -107,7 +107,7 @@ impl Driver {
             handlers: Slab::new(),
             quiet: Vec::new(),
             listing: None,
-            cutting: None,
+            checkpoint: None,
             stateless: Vec::new(),
             mover: Mover::default(),
             sizes: Sizes::default(),
@@ -121,7 +121,7 @@ impl Driver {
     pub(super) fn has_background_work(&self) -> bool {
         self.shard.next_deadline() == Deadline::Now
             || self.listing.is_some()
-            || self.cutting.is_some()
+            || self.checkpoint.is_some()
     }
 
     /// Does a small step of each background job: repair, listing and checkpoint.
@@ -133,8 +133,8 @@ impl Driver {
         if let Some(listing) = self.listing.take() {
             self.listing = listing.go_on(self.shard.engine());
         }
-        if let Some(job) = self.cutting.take() {
-            self.cutting = job.go_on(&mut self.shard);
+        if let Some(job) = self.checkpoint.take() {
+            self.checkpoint = job.go_on(&mut self.shard);
         }
     }
 
@@ -236,7 +236,7 @@ impl Driver {
                 queued,
             } => {
                 self.round.seen.push(queued);
-                server.note_seen();
+                server.record_seen();
                 self.ran(&server, ran, Some((port, request)));
             }
             ToShard::AnsweredEarly { server, .. }
@@ -263,7 +263,7 @@ impl Driver {
                 queued,
             } => {
                 self.round.seen.push(queued);
-                server.note_seen();
+                server.record_seen();
                 let (key, gen_) = server.name();
                 self.step(Input::Casts {
                     key,
@@ -301,8 +301,8 @@ impl Driver {
             ToShard::Leased => self.step(Input::Leased),
             ToShard::Install { view, left } => self.install(view, left),
             ToShard::Calm(epoch) => self.step(Input::Calm(epoch)),
-            ToShard::Cut(job) => self.cutting = job.go_on(&mut self.shard),
-            ToShard::Restore(stock) => self.step(Input::Restore(stock)),
+            ToShard::Checkpoint(job) => self.checkpoint = job.go_on(&mut self.shard),
+            ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToShard::Tick => self.tick(),
             ToShard::Quiesce(port) => {
@@ -346,7 +346,7 @@ impl Driver {
         if !server.has_ended() {
             if let Some(data) = ran.data().filter(|it| it.len() != server.bytes()) {
                 self.servers.resize(server, data.len());
-                self.sizes.note(key.kind(), data);
+                self.sizes.record(key.kind(), data);
             }
             let direct = direct.map(|(port, request)| (self.ports.add(None, port), request));
             self.step(Input::Ran {

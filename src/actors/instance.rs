@@ -110,7 +110,7 @@ impl Instance {
     }
 
     /// Counts a call of the handler. A timer's call has no caller.
-    pub(super) fn note_call(&self, caller: Option<Caller>) {
+    pub(super) fn record_call(&self, caller: Option<Caller>) {
         self.callers
             .store(self.callers().after(caller).into(), Relaxed);
     }
@@ -136,7 +136,7 @@ impl Instance {
     }
 
     /// Records that the driver has taken such an item.
-    pub(super) fn note_seen(&self) {
+    pub(super) fn record_seen(&self) {
         self.unseen.fetch_sub(1, Relaxed);
     }
 

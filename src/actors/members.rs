@@ -24,7 +24,7 @@ use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::wire::{self, DecodeError};
 
-use super::desk::{self, Desk};
+use super::desk::{self, StorageDriver};
 use super::inbox::Wake;
 use super::journal::{self, End, Line, Seen};
 use super::messages::{CommandPort, ToMembers, ToShard};
@@ -45,7 +45,7 @@ pub(crate) struct MembersActor {
 pub(crate) struct State {
     machine: Members,
     places: Places,
-    desk: Desk,
+    storage: StorageDriver,
     /// When this machine's registry was last read.
     looked: Option<Millis>,
     effects: Vec<Effect>,
@@ -95,7 +95,7 @@ impl Actor for MembersActor {
         let mut state = State {
             machine,
             places,
-            desk: Desk::default(),
+            storage: StorageDriver::default(),
             looked: None,
             effects: Vec::new(),
             ports: HashMap::new(),
@@ -127,8 +127,8 @@ impl Actor for MembersActor {
             for item in items {
                 self.item(s, item);
             }
-            while let Some(sure) = s.desk.next_sure() {
-                self.step(s, Input::Disk(sure));
+            while let Some(durable) = s.storage.next_durable_batch() {
+                self.step(s, Input::Disk(durable));
             }
             self.publish(s);
             self.set_pace(s);
@@ -230,7 +230,7 @@ impl MembersActor {
             } => self.progress(s, shard, epoch, complete),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
             ToMembers::Disk(item) => {
-                if let Some(input) = s.desk.take(&self.shared, item) {
+                if let Some(input) = s.storage.take(&self.shared, item) {
                     self.step(s, Input::Disk(input));
                 }
             }
@@ -339,9 +339,9 @@ impl MembersActor {
                 Effect::Install(view) => self.install(s, view),
                 Effect::Disk(effect) => {
                     if effect == disks::Effect::End(disks::Ending::Together) {
-                        self.pass_last_note(s);
+                        self.pass_last_manifest(s);
                     }
-                    s.desk.carry_out(&self.shared, s.machine.view(), effect);
+                    s.storage.carry_out(&self.shared, s.machine.view(), effect);
                 }
                 Effect::Lease { until } => {
                     let view = s.machine.view();
@@ -373,9 +373,9 @@ impl MembersActor {
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
                     self.shared.set_me(me.id.clone());
-                    s.desk.end_life();
+                    s.storage.end_life();
                     let view = s.machine.view();
-                    self.shared.note_members(view);
+                    self.shared.set_members(view);
                     self.shared.for_all_shards(|| ToShard::Dissolve {
                         me: me.id.clone(),
                         view: view.clone(),
@@ -407,7 +407,7 @@ impl MembersActor {
                     self.warn_of_unused_stores();
                 }
                 Effect::Left => {
-                    self.pass_last_note(s);
+                    self.pass_last_manifest(s);
                     let view = s.machine.view();
                     let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
                     if is_last && self.shared.writer().is_none() {
@@ -440,9 +440,9 @@ impl MembersActor {
     }
 
     /// Gives the disk writer the manifest for its last checkpoint.
-    fn pass_last_note(&self, s: &State) {
-        if let (Some(writer), Some(note)) = (self.shared.writer(), s.machine.note()) {
-            writer.order(Order::LastNote(Box::new(note.clone())));
+    fn pass_last_manifest(&self, s: &State) {
+        if let (Some(writer), Some(manifest)) = (self.shared.writer(), s.machine.manifest()) {
+            writer.order(Order::FinalManifest(Box::new(manifest.clone())));
         }
     }
 
@@ -529,7 +529,7 @@ impl MembersActor {
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
         (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
         self.shared.bequeath(&view);
-        self.shared.note_members(&view);
+        self.shared.set_members(&view);
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == End::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
@@ -585,11 +585,11 @@ impl MembersActor {
         let mut now = info_of(&s.machine, status);
         let standings = s.machine.standings(self.shared.lease.now());
         desk::publish(&self.shared, now.epoch, standings);
-        self.note_waits(s);
+        self.record_waits(s);
         if let Some((wanted, there)) = s.machine.begins_later() {
             let me = self.shared.name.as_str();
             let names = now.waiting_for.iter().map(NodeName::as_str);
-            names.for_each(|name| unlinked::note_too_few(me, name, there, wanted));
+            names.for_each(|name| unlinked::record_too_few(me, name, there, wanted));
         }
         let waiting = now.waiting_for.iter();
         now.other_cookie = waiting
@@ -621,7 +621,9 @@ impl MembersActor {
                 }
             }
         }
-        self.shared.tally.note(&s.seen.view, &now.view, &s.ends);
+        self.shared
+            .tally
+            .record_view_change(&s.seen.view, &now.view, &s.ends);
         s.ends.retain(|id, _| now.view.contains(id));
         self.shared.info.send_replace(now.info.clone());
         s.seen = now;
@@ -629,7 +631,7 @@ impl MembersActor {
 
     /// Records why this node waits for the stores of other nodes, for all messages that name those
     /// nodes.
-    fn note_waits(&self, s: &State) {
+    fn record_waits(&self, s: &State) {
         let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
         for name in &s.seen.info.waiting_for {
             if waits.iter().all(|(awaited, _)| awaited != name) {
@@ -637,9 +639,9 @@ impl MembersActor {
             }
         }
         let brief = waits.iter().filter(|_| s.machine.waits_run_out());
-        unlinked::note_brief(me, brief.map(|(name, _)| name.to_string()).collect());
+        unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());
         for (name, wait) in waits {
-            unlinked::note_wait(me, name.as_str(), why_of(wait));
+            unlinked::record_wait(me, name.as_str(), why_of(wait));
         }
     }
 
@@ -664,14 +666,14 @@ impl MembersActor {
 
 fn why_of(wait: Wait) -> Why {
     match wait {
-        Wait::Absent(Absence::NotThere) => Why::HasFolder,
-        Wait::Absent(Absence::OtherFolder) => Why::OtherFolder,
-        Wait::Absent(Absence::OldCopy) => Why::OldFolder,
+        Wait::Absent(Absence::NotThere) => Why::StoreNeeded,
+        Wait::Absent(Absence::OtherStore) => Why::OtherStore,
+        Wait::Absent(Absence::OldCopy) => Why::OldStore,
         Wait::Absent(Absence::Outdated) => Why::OutdatedStore,
         Wait::Absent(Absence::Damaged) => Why::DamagedStore,
         Wait::IsForeign => Why::OtherCluster,
-        Wait::Reads => Why::ReadsFolder,
-        Wait::HasSameFolder => Why::SameFolder,
+        Wait::Reads => Why::ReadingStore,
+        Wait::HasSameStore => Why::ClonedStore,
     }
 }
 

@@ -9,7 +9,7 @@ use crate::disk::Contents;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::disks;
-use crate::protocol::engine::{Ran, Request, Selection, Stock};
+use crate::protocol::engine::{Ran, RecoveredRecords, Request, Selection};
 use crate::protocol::members::Failure;
 use crate::protocol::part::Cast;
 use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
@@ -99,10 +99,10 @@ pub(crate) enum ToShard {
     /// The shards receive this one after the other.
     Calm(Epoch),
     /// The disk thread requests the next records of a checkpoint.
-    Cut(Box<Job>),
+    Checkpoint(Box<Job>),
     /// The next view is restored from the disks. These are the records that our disk has for the
     /// shard.
-    Restore(Box<Stock>),
+    Restore(Box<RecoveredRecords>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// Time passed.
@@ -191,7 +191,7 @@ pub(crate) enum ToDisks {
     TooLarge(String),
     /// A client has the answer to a durable call made in the epoch `since`, and waits until it is
     /// on all disks.
-    Sure {
+    Durable {
         since: Epoch,
         port: oneshot::Sender<bool>,
     },
@@ -201,20 +201,26 @@ pub(crate) enum ToDisks {
 pub(crate) struct Loaded {
     pub(super) contents: Contents,
     /// The records of each shard.
-    pub(super) stocks: Vec<Stock>,
+    pub(super) recovered: Vec<RecoveredRecords>,
     /// The records of the previous stores, for each shard.
-    pub(super) previous: Vec<Stock>,
-    /// How many actors of each type are in `stocks`.
+    pub(super) previous: Vec<RecoveredRecords>,
+    /// How many actors of each type are in `recovered`.
     pub(super) servers: BTreeMap<Kind, u64>,
 }
 
 impl Loaded {
-    pub(super) fn new(contents: Contents, stocks: Vec<Stock>, previous: Vec<Stock>) -> Self {
+    pub(super) fn new(
+        contents: Contents,
+        recovered: Vec<RecoveredRecords>,
+        previous: Vec<RecoveredRecords>,
+    ) -> Self {
         let mut servers = BTreeMap::new();
-        stocks.iter().for_each(|stock| stock.count(&mut servers));
+        recovered
+            .iter()
+            .for_each(|records| records.count(&mut servers));
         Self {
             contents,
-            stocks,
+            recovered,
             previous,
             servers,
         }

@@ -231,7 +231,7 @@ impl<G: GenServer> AwakeServer<G> {
         let now_ms = || this_node.calls.now_ms();
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
-                instance.note_call(Some(Caller::of(request.id)));
+                instance.record_call(Some(Caller::of(request.id)));
                 let call = Call {
                     encoded: call,
                     waiting,
@@ -247,7 +247,7 @@ impl<G: GenServer> AwakeServer<G> {
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
                 Some(timer) => {
-                    instance.note_call(None);
+                    instance.record_call(None);
                     let call = Call {
                         encoded: &timer.call.clone(),
                         waiting: Waiting::new(),

@@ -22,7 +22,7 @@ pub(super) struct Sizes {
 impl Sizes {
     /// Records the size of the state in a serialized snapshot.
     #[inline]
-    pub(super) fn note(&mut self, kind: Kind, snapshot: &[u8]) {
+    pub(super) fn record(&mut self, kind: Kind, snapshot: &[u8]) {
         let bytes = || snapshot::state(snapshot).map_or(0, <[u8]>::len);
         match self.largest.iter_mut().find(|(it, ..)| *it == kind) {
             Some((_, largest, _)) if snapshot.len() > *largest => *largest = bytes().max(*largest),
@@ -38,7 +38,7 @@ impl Sizes {
         let end = places.min(self.next + places.div_ceil(WALK_TICKS).max(PLACES_AT_A_TICK_MIN));
         for (kind, snapshot) in (self.next..end).filter_map(|it| engine.snapshot_at(it)) {
             if is_hosted(kind) {
-                self.note(kind, snapshot);
+                self.record(kind, snapshot);
             }
         }
         self.next = end;

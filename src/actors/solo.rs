@@ -10,12 +10,12 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::info::ViewInfo;
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{self, Disks, Effect, Folder};
+use crate::protocol::disks::{self, Disks, Effect, StoreInfo};
 use crate::protocol::members::Status;
 use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
 
-use super::desk::{self, Desk};
+use super::desk::{self, StorageDriver};
 use super::inbox::Wake;
 use super::messages::{ToMembers, ToShard};
 use super::shared::Shared;
@@ -28,7 +28,7 @@ pub(crate) struct SoloActor {
 /// The state of [`SoloActor`].
 pub(crate) struct State {
     disks: Disks,
-    desk: Desk,
+    storage_driver: StorageDriver,
     view: View,
     /// How many shards have completed the barrier of the view.
     complete: usize,
@@ -54,21 +54,21 @@ impl Actor for SoloActor {
     type Msg = Wake;
     type State = State;
     /// The initial view of the shards, and the node's store.
-    type Arguments = (View, Folder);
+    type Arguments = (View, StoreInfo);
 
     async fn pre_start(
         &self,
         _: ActorRef<Wake>,
-        (view, folder): Self::Arguments,
+        (view, store): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let next = view.next(&[], None, &[]);
-        let next = match folder.note().mark() {
+        let next = match store.manifest().mark() {
             Some(_) => next.waiting(),
             None => next,
         };
         let mut state = State {
-            disks: Disks::new(Some(folder), self.shared.planted),
-            desk: Desk::default(),
+            disks: Disks::new(Some(store), self.shared.planted),
+            storage_driver: StorageDriver::default(),
             view,
             complete: 0,
         };
@@ -93,7 +93,7 @@ impl Actor for SoloActor {
         for item in items {
             match item {
                 ToMembers::Disk(item) => {
-                    let input = s.desk.take(&self.shared, item);
+                    let input = s.storage_driver.take(&self.shared, item);
                     input.into_iter().for_each(|it| s.disks.handle(now, it));
                 }
                 ToMembers::Progress {
@@ -114,9 +114,9 @@ impl Actor for SoloActor {
 impl SoloActor {
     fn drive(&self, s: &mut State) -> Result<(), &'static str> {
         let (shared, now) = (&self.shared, self.shared.lease.now());
-        match s.disks.folder().filter(|_| s.view.waits()) {
-            Some(folder) if folder.is_read == Some(true) => {
-                let last = folder.note().epoch.max(folder.found.generation);
+        match s.disks.store().filter(|_| s.view.waits()) {
+            Some(store) if store.is_read == Some(true) => {
+                let last = store.manifest().epoch.max(store.found.generation);
                 let restored = Restored {
                     epoch: last.after_stop(rand::random(), &shared.me()),
                     disks: vec![shared.me()],
@@ -124,7 +124,7 @@ impl SoloActor {
                 };
                 self.install(s, s.view.clone().with_restored(restored));
             }
-            Some(folder) if folder.is_read.is_some() => return Err("its store cannot be read"),
+            Some(store) if store.is_read.is_some() => return Err("its store cannot be read"),
             Some(_) | None => {}
         }
         if s.complete == SHARDS {
@@ -134,10 +134,10 @@ impl SoloActor {
             let mut effects = Vec::new();
             s.disks.drive(now, &s.view, &mut effects);
             self.carry_out(s, effects);
-            let Some(sure) = s.desk.next_sure() else {
+            let Some(durable_batch) = s.storage_driver.next_durable_batch() else {
                 break;
             };
-            s.disks.handle(now, sure);
+            s.disks.handle(now, durable_batch);
         }
         let standings = s.disks.standings(now, &shared.me(), s.view.epoch);
         desk::publish(shared, s.view.epoch, standings);
@@ -161,7 +161,7 @@ impl SoloActor {
 
     fn carry_out(&self, s: &mut State, effects: Vec<Effect>) {
         for effect in effects {
-            s.desk.carry_out(&self.shared, &s.view, effect);
+            s.storage_driver.carry_out(&self.shared, &s.view, effect);
         }
     }
 }

@@ -46,7 +46,7 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
     check_disks(shared).map_err(|why| match why {
         DiskError::GivenUp(nodes) => {
             for node in &nodes {
-                unlinked::note_wait(shared.name.as_str(), node.as_str(), Why::DiskGivenUp);
+                unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskGivenUp);
             }
             CallError::Suspended(nodes)
         }
@@ -69,7 +69,7 @@ pub(crate) fn wait(
     let (port, on_disk) = oneshot::channel();
     shared
         .members
-        .push(ToMembers::Disk(ToDisks::Sure { since, port }));
+        .push(ToMembers::Disk(ToDisks::Durable { since, port }));
     Box::pin(async move {
         match timeout(patience, on_disk).await {
             Ok(Ok(true)) => Ok(()),

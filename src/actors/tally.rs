@@ -30,7 +30,12 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Records the changes between two views.
-    pub(super) fn note(&self, before: &View, now: &View, ends: &BTreeMap<NodeId, End>) {
+    pub(super) fn record_view_change(
+        &self,
+        before: &View,
+        now: &View,
+        ends: &BTreeMap<NodeId, End>,
+    ) {
         self.backups.store(now.terms.backups, Relaxed);
         *lock(&self.other_terms) = terms::differences(now);
         if before.cluster != now.cluster {

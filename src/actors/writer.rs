@@ -27,8 +27,8 @@ use crate::disk::{
 };
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{Cut, Input, Note, Rewrite, Written};
-use crate::protocol::engine::CutEnd;
+use crate::protocol::disks::{Checkpoint, Compaction, Input, Manifest, Written};
+use crate::protocol::engine::CheckpointEnd;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
@@ -44,13 +44,13 @@ pub(crate) enum Order {
     /// Replaces the store by one that contains only this manifest: see [`Store::replace`]. This is
     /// retried before each checkpoint until it succeeds.
     Clear {
-        note: Box<Note>,
+        manifest: Box<Manifest>,
         sets_aside: bool,
     },
-    Cut(Box<Cut>),
+    Checkpoint(Box<Checkpoint>),
     /// The manifest for the final checkpoint. A slow disk may have received no checkpoint in the
     /// last view.
-    LastNote(Box<Note>),
+    FinalManifest(Box<Manifest>),
     /// Ends the thread. The reply says whether the final checkpoint was written, if there was one
     /// to write.
     End(Last, oneshot::Sender<bool>),
@@ -85,7 +85,7 @@ struct Gauges {
     bytes: AtomicU64,
     /// Why the last checkpoint failed.
     trouble: Mutex<Option<String>>,
-    /// See [`Note::types`].
+    /// See [`Manifest::types`].
     types: Mutex<Vec<SmolStr>>,
     /// Whether a test has simulated a power loss.
     is_off: AtomicBool,
@@ -95,14 +95,14 @@ impl Writer {
     /// Starts the writer thread for a store and its latest manifest.
     pub(crate) fn start(
         node: NodeName,
-        (store, note): (Store, Note),
+        (store, manifest): (Store, Manifest),
         shards: Vec<Arc<ShardHandle>>,
         members: Arc<Inbox<ToMembers>>,
     ) -> std::io::Result<Self> {
         let (orders, received) = channel();
         let gauges = Arc::new(Gauges {
             bytes: store.bytes().into(),
-            types: note.types.clone().into(),
+            types: manifest.types.clone().into(),
             ..Gauges::default()
         });
         let (refusal, disk) = (store.refusal(), store.place().dir().to_owned());
@@ -111,16 +111,16 @@ impl Writer {
             node,
             logged: store.damage().to_vec(),
             store,
-            note,
+            manifest,
             shards,
             members,
             gauges: Arc::clone(&gauges),
-            last_cut: None,
+            last_checkpoint: None,
             to_clear: None,
             unwritten: VecDeque::new(),
             spare: Vec::new(),
             has_records: false,
-            rewrite: None,
+            compaction: None,
             lacks_records: false,
         };
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
@@ -136,7 +136,7 @@ impl Writer {
 
     /// Sends a command to the thread. The command is dropped if the thread has ended.
     pub(crate) fn order(&self, order: Order) {
-        if matches!(order, Order::Cut(_)) {
+        if matches!(order, Order::Checkpoint(_)) {
             self.refusal.expect_checkpoint();
         }
         let _ = self.orders.send(order);
@@ -177,7 +177,7 @@ impl Writer {
     }
 
     /// For tests: simulates a power loss. Nothing reaches the disk from now on.
-    pub(crate) fn cut_power(&self) {
+    pub(crate) fn simulate_power_loss(&self) {
         self.gauges.is_off.store(true, Relaxed);
     }
 }
@@ -191,21 +191,21 @@ struct Thread {
     node: NodeName,
     store: Store,
     /// The latest manifest in the store.
-    note: Note,
+    manifest: Manifest,
     shards: Vec<Arc<ShardHandle>>,
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
-    last_cut: Option<Box<Cut>>,
+    last_checkpoint: Option<Box<Checkpoint>>,
     /// The manifest of an [`Order::Clear`] that has not succeeded yet, and whether to set the
     /// records aside.
-    to_clear: Option<(Box<Note>, bool)>,
+    to_clear: Option<(Box<Manifest>, bool)>,
     /// Batches that could not be written yet. They must stay in order, or old versions would
     /// overwrite newer ones.
     unwritten: VecDeque<Batch>,
     spare: Vec<Batch>,
     /// Whether records were written since the last manifest.
     has_records: bool,
-    rewrite: Option<Rewrite>,
+    compaction: Option<Compaction>,
     /// Whether the next checkpoint must write all records.
     lacks_records: bool,
     /// The damage that was already logged.
@@ -225,21 +225,24 @@ impl Thread {
                     return;
                 }
                 _ if self.gauges.is_off.load(Relaxed) => continue,
-                Order::Clear { note, sets_aside } => {
+                Order::Clear {
+                    manifest,
+                    sets_aside,
+                } => {
                     let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
-                    self.to_clear = Some((note, sets_aside || was_to_be));
+                    self.to_clear = Some((manifest, sets_aside || was_to_be));
                     continue;
                 }
-                Order::LastNote(note) => {
-                    self.last_cut
+                Order::FinalManifest(manifest) => {
+                    self.last_checkpoint
                         .iter_mut()
-                        .for_each(|cut| cut.note.clone_from(&note));
+                        .for_each(|checkpoint| checkpoint.manifest.clone_from(&manifest));
                     continue;
                 }
                 Order::Read => self.load(),
-                Order::Cut(cut) => {
-                    let written = self.cut(&cut);
-                    self.last_cut = Some(cut);
+                Order::Checkpoint(checkpoint) => {
+                    let written = self.write_checkpoint(&checkpoint);
+                    self.last_checkpoint = Some(checkpoint);
                     ToDisks::Input(match self.tell(written).flatten() {
                         Some(written) => Input::Written(Box::new(written)),
                         None => Input::NotWritten,
@@ -252,15 +255,18 @@ impl Thread {
 
     /// Writes a checkpoint. None if the shards are in another incarnation, have ended, or need a
     /// full checkpoint.
-    fn cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
-        let written = self.try_cut(cut);
+    fn write_checkpoint(
+        &mut self,
+        write_checkpoint: &Checkpoint,
+    ) -> Result<Option<Written>, Error> {
+        let written = self.try_checkpoint(write_checkpoint);
         if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
-            self.store.note_refusal(written.is_err());
+            self.store.set_refused(written.is_err());
         }
         written
     }
 
-    fn try_cut(&mut self, cut: &Cut) -> Result<Option<Written>, Error> {
+    fn try_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<Option<Written>, Error> {
         self.play_faults()?;
         if self.store.look_at_files()? {
             let dir = self.store.place().dir().display();
@@ -268,30 +274,33 @@ impl Thread {
         }
         self.clear()?;
         self.write_unwritten()?;
-        self.lacks_records |= self.store.has_lost() || cut.note.off_disk != self.note.off_disk;
-        if self.lacks_records || self.rewrite.is_none() && self.store.wants_rewrite() {
-            self.store.begin_rewrite()?;
+        self.lacks_records |=
+            self.store.has_lost() || checkpoint.manifest.off_disk != self.manifest.off_disk;
+        if self.lacks_records || self.compaction.is_none() && self.store.wants_compaction() {
+            self.store.begin_compaction()?;
             let is_urgent = std::mem::take(&mut self.lacks_records);
-            self.rewrite = Some(Rewrite::begin(cut.number, is_urgent));
-            self.note.off_disk.clone_from(&cut.note.off_disk);
+            self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
+            self.manifest
+                .off_disk
+                .clone_from(&checkpoint.manifest.off_disk);
             // The manifest must be written again, because it is deleted with the old files.
             self.has_records = true;
         }
-        let Some(ends) = self.copy(cut)? else {
+        let Some(ends) = self.copy(checkpoint)? else {
             return Ok(None);
         };
         let holds_removals = ends.iter().any(|end| end.oldest_held.is_some());
-        let written = cut.written(self.has_records, holds_removals);
-        if self.has_records || written.note != self.note {
-            self.write_note(&written.note)?;
+        let written = checkpoint.written(self.has_records, holds_removals);
+        if self.has_records || written.manifest != self.manifest {
+            self.write_manifest(&written.manifest)?;
         }
-        if let Some(rewrite) = &mut self.rewrite
-            && rewrite.ends_with(cut.number, &ends)
+        if let Some(compaction) = &mut self.compaction
+            && compaction.ends_with(checkpoint.number, &ends)
         {
-            self.store.end_rewrite()?;
-            self.rewrite = None;
+            self.store.end_compaction()?;
+            self.compaction = None;
         }
-        if written.note.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
+        if written.manifest.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
             // The checkpoint is durable in any case, and the next one retries the deletion.
             let _ = self.store.delete_previous();
         }
@@ -300,13 +309,22 @@ impl Thread {
 
     /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
     /// ended the checkpoint, if all have.
-    fn copy(&mut self, cut: &Cut) -> Result<Option<Vec<CutEnd>>, Error> {
+    fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
         let (back, jobs) = channel();
-        let (cut, walk) = (Arc::new(cut.clone()), self.rewrite.map(|it| it.walk()));
+        let (checkpoint, walk) = (
+            Arc::new(checkpoint.clone()),
+            self.compaction.map(|it| it.walk()),
+        );
         for shard in &self.shards {
             let batch = self.spare.pop().unwrap_or_default();
-            let job = Job::new(shard.index, Arc::clone(&cut), walk, batch, back.clone());
-            shard.inbox.push(ToShard::Cut(Box::new(job)));
+            let job = Job::new(
+                shard.index,
+                Arc::clone(&checkpoint),
+                walk,
+                batch,
+                back.clone(),
+            );
+            shard.inbox.push(ToShard::Checkpoint(Box::new(job)));
         }
         drop(back);
         let (mut ends, mut result) = (Vec::new(), Ok(()));
@@ -321,7 +339,7 @@ impl Thread {
                 }
                 Outcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
-                    self.shards[job.shard].inbox.push(ToShard::Cut(job));
+                    self.shards[job.shard].inbox.push(ToShard::Checkpoint(job));
                 }
                 Outcome::Unfinished | Outcome::Void => {}
             }
@@ -339,38 +357,38 @@ impl Thread {
         Ok(())
     }
 
-    fn write_note(&mut self, note: &Note) -> Result<(), Error> {
-        self.store.write(&mut Batch::of_note(note))?;
+    fn write_manifest(&mut self, manifest: &Manifest) -> Result<(), Error> {
+        self.store.write(&mut Batch::of_manifest(manifest))?;
         if !self.gauges.is_off.load(Relaxed) {
             self.store.sync()?;
         }
-        self.on_durable(note);
+        self.on_durable(manifest);
         Ok(())
     }
 
-    /// Records `note` as the latest manifest in the store.
-    fn on_durable(&mut self, note: &Note) {
-        if note.types != self.note.types {
-            lock(&self.gauges.types).clone_from(&note.types);
+    /// Records `manifest` as the latest manifest in the store.
+    fn on_durable(&mut self, manifest: &Manifest) {
+        if manifest.types != self.manifest.types {
+            lock(&self.gauges.types).clone_from(&manifest.types);
         }
-        self.note.clone_from(note);
+        self.manifest.clone_from(manifest);
         self.has_records = false;
     }
 
     /// Executes a pending [`Order::Clear`], if there is one.
     fn clear(&mut self) -> Result<(), Error> {
-        let Some((note, sets_aside)) = self.to_clear.clone() else {
+        let Some((manifest, sets_aside)) = self.to_clear.clone() else {
             return Ok(());
         };
         self.play_faults()?;
-        let aside = self.store.replace(&note, sets_aside)?;
+        let aside = self.store.replace(&manifest, sets_aside)?;
         if !aside.is_empty() {
             let aside = listed(&aside);
             warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, run {RESCUE}");
         }
         self.unwritten.clear();
-        (self.rewrite, self.lacks_records) = (None, false);
-        self.on_durable(&note);
+        (self.compaction, self.lacks_records) = (None, false);
+        self.on_durable(&manifest);
         self.to_clear = None;
         Ok(())
     }
@@ -429,17 +447,17 @@ impl Thread {
     /// Writes a final checkpoint, with the manifest of the previous one. A node that never was a
     /// member has nothing to write.
     fn close(&mut self) -> Result<(), Error> {
-        let Some(mut cut) = self.last_cut.take() else {
+        let Some(mut checkpoint) = self.last_checkpoint.take() else {
             return Ok(());
         };
-        cut.note.changes = cut.note.changes.max(self.note.changes);
+        checkpoint.manifest.changes = checkpoint.manifest.changes.max(self.manifest.changes);
         // The first attempt may find that a full checkpoint is needed.
         for _ in 0..2 {
-            cut.number += 1;
-            if self.cut(&cut)?.is_some() {
+            checkpoint.number += 1;
+            if self.write_checkpoint(&checkpoint)?.is_some() {
                 self.store.close()?;
                 // A slow close may have counted as a stall.
-                self.store.note_refusal(false);
+                self.store.set_refused(false);
                 return Ok(());
             }
         }

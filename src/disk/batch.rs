@@ -16,7 +16,7 @@
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::file::seed;
-use crate::protocol::disks::Note;
+use crate::protocol::disks::Manifest;
 use crate::protocol::engine::Records;
 use crate::protocol::growing;
 use crate::protocol::types::{Epoch, Kind};
@@ -27,7 +27,7 @@ const FULL: usize = 512 * 1024;
 
 const RECORD: u8 = 1;
 const REMOVAL: u8 = 2;
-const NOTE: u8 = 3;
+const MANIFEST: u8 = 3;
 
 /// The placeholder for a check, until [`Batch::seal`] fills it in.
 const CHECK: [u8; 6] = [REMOVAL, 0, 0, 0, 0, 0];
@@ -50,7 +50,7 @@ pub(crate) enum Entry<'a> {
         kind: Kind,
         name: &'a [u8],
     },
-    Note(&'a [u8]),
+    Manifest(&'a [u8]),
 }
 
 /// Entries that are written together.
@@ -61,10 +61,12 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// A batch that contains only this manifest.
-    pub(crate) fn of_note(note: &Note) -> Self {
+    pub(crate) fn of_manifest(manifest: &Manifest) -> Self {
         let mut written = Vec::new();
-        growing::write(note, &mut written).expect("the codec can serialize every manifest");
-        let mut batch = Self { bytes: vec![NOTE] };
+        growing::write(manifest, &mut written).expect("the codec can serialize every manifest");
+        let mut batch = Self {
+            bytes: vec![MANIFEST],
+        };
         batch.add_with_length(&written);
         batch.bytes.extend_from_slice(&CHECK);
         batch
@@ -74,9 +76,9 @@ impl Batch {
         self.bytes.is_empty()
     }
 
-    /// Whether this batch was made by [`of_note`](Self::of_note).
-    pub(super) fn is_note(&self) -> bool {
-        self.bytes.first() == Some(&NOTE)
+    /// Whether this batch was made by [`of_manifest`](Self::of_manifest).
+    pub(super) fn is_manifest(&self) -> bool {
+        self.bytes.first() == Some(&MANIFEST)
     }
 
     /// Removes all entries. Keeps the buffer for reuse, but shrinks it if a large record has grown
@@ -189,8 +191,8 @@ fn check(entry: &[u8], number: u64, at: u64) -> [u8; CHECK.len()] {
 #[inline]
 fn next<'a>(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
     let [tag] = array(bytes)?;
-    if tag == NOTE {
-        return with_length(bytes).map(Entry::Note);
+    if tag == MANIFEST {
+        return with_length(bytes).map(Entry::Manifest);
     }
     let kind = Kind::from(array(bytes)?);
     let [len] = array(bytes)?;

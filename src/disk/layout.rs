@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use super::dir::{remove, rename, write_whole};
 use super::error::{Error, at};
 use super::file::later_format;
-use crate::protocol::types::FolderId;
+use crate::protocol::types::StoreId;
 
 const TITLE: &str = "statekeeper folder, format ";
 
@@ -36,7 +36,7 @@ pub(super) const ASIDE: &str = "aside-";
 /// The file that identifies a store directory.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Label {
-    pub(super) id: FolderId,
+    pub(super) id: StoreId,
     /// The node that used the directory last.
     pub(super) node: String,
     /// Whether the label was written by a release that maintains the file `newest`.
@@ -62,7 +62,7 @@ impl Label {
         let id = value("id ").and_then(|id| u64::from_str_radix(id, 16).ok());
         let node = value("node ").unwrap_or_default().to_owned();
         let has_newest = value(HAS_NEWEST).is_some();
-        Ok(id.map(FolderId).map(|id| Self {
+        Ok(id.map(StoreId).map(|id| Self {
             id,
             node,
             has_newest,

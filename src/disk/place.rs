@@ -17,10 +17,10 @@ use super::error::{Error, at};
 use super::layout::{LABEL, LOCK, Label, RECORDS, delete_store};
 use super::restores::{check_unmixed, is_unknown_to_others};
 use super::store::files;
-use crate::protocol::types::{FolderId, NodeName};
+use crate::protocol::types::{NodeName, StoreId};
 
 /// The maximum number of store directories of one name.
-const FOLDERS_MAX: usize = 1_024;
+const STORE_DIRS_MAX: usize = 1_024;
 
 /// Lock retries for the node's own directory. A process that has just ended may hold its lock a
 /// moment longer, in a child that it was spawning.
@@ -47,7 +47,7 @@ impl Place {
     /// A running node of the same name holds the lock, a later release wrote the store, its files
     /// do not belong together, or an I/O error occurs.
     pub(crate) fn take(data: &Path, node: &NodeName) -> Result<Self, Error> {
-        Self::take_one_of(FOLDERS_MAX, data, node)
+        Self::take_one_of(STORE_DIRS_MAX, data, node)
     }
 
     /// The same for a solo node, which has the only copy of its actors. It must not start empty
@@ -77,7 +77,7 @@ impl Place {
         free.unwrap_or_else(|| Err(Error::Locked(dir(1))))
     }
 
-    pub(crate) fn id(&self) -> FolderId {
+    pub(crate) fn id(&self) -> StoreId {
         self.label.id
     }
 
@@ -138,7 +138,7 @@ impl Place {
             delete_store(dir, &dir.join(RECORDS))?;
         }
         let label = Label {
-            id: kept.map_or(FolderId(rand::random()), |it| it.id),
+            id: kept.map_or(StoreId(rand::random()), |it| it.id),
             node: node.to_string(),
             has_newest: true,
         };

@@ -82,7 +82,7 @@ impl Refusal {
 
     /// Creates or removes the marker, depending on whether the last checkpoint failed. This is best
     /// effort.
-    pub(super) fn note(&self, has_refused: bool) {
+    pub(super) fn set(&self, has_refused: bool) {
         let mut marker = lock(&self.marker);
         self.is_due.fetch_and(has_refused, SeqCst);
         let (is_done, wanted) = match (has_refused, *marker) {

@@ -9,7 +9,7 @@ use super::error::Error;
 use super::layout::{LABEL, Label, RECORDS, is_locked, old_stores, previous_stores};
 use super::newest::{self, Newest};
 use super::store::{files, read};
-use crate::protocol::disks::Seat;
+use crate::protocol::disks::MemberEntry;
 use crate::protocol::types::NodeName;
 
 /// A larger store is assumed to have records, without being read.
@@ -31,10 +31,10 @@ pub(crate) fn store_of_old_name(data: &Path, node: &NodeName) -> Option<PathBuf>
     }
     let found = read::all(&other.join(RECORDS), |_| {}).ok()?.1.found;
     let own_id = Label::read(&own).ok()?.map(|label| label.id);
-    let is_peer = |seat: &&Seat| seat.folder != Some(label.id);
-    let peers = Vec::from_iter(found.note.members().filter(is_peer));
-    let is_this_node = |seat: &&Seat| {
-        seat.life.name.short() == node.short() || own_id.is_some() && seat.folder == own_id
+    let is_peer = |entry: &&MemberEntry| entry.store != Some(label.id);
+    let peers = Vec::from_iter(found.manifest.members().filter(is_peer));
+    let is_this_node = |entry: &&MemberEntry| {
+        entry.life.name.short() == node.short() || own_id.is_some() && entry.store == own_id
     };
     let is_apart = !peers.is_empty() && !peers.iter().any(is_this_node);
     (is_apart && has_records(&other)).then_some(other)
@@ -78,9 +78,9 @@ pub(super) fn check_unmixed(disk: &Path, label: Option<&Label>) -> Result<(), Er
 /// waits for its id.
 pub(super) fn is_unknown_to_others(disk: &Path, label: &Label) -> bool {
     let is_alone = |(_, contents): (_, read::Contents)| {
-        let mut seats = contents.found.note.seats.iter();
+        let mut entries = contents.found.manifest.entries.iter();
         // A disk that has refused a checkpoint may have missed the manifest that names the others.
-        !contents.found.has_refused && seats.all(|seat| seat.folder == Some(label.id))
+        !contents.found.has_refused && entries.all(|entry| entry.store == Some(label.id))
     };
     !has_records(disk) && read::all(&disk.join(RECORDS), |_| {}).is_ok_and(is_alone)
 }

@@ -41,7 +41,7 @@ impl Limit {
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.
-    pub(super) fn wants_rewrite(self, dir: &Path, bytes: u64, rewritten: u64) -> bool {
+    pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, rewritten: u64) -> bool {
         let spare = free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
         let room = self.0.min(bytes.saturating_add(spare));
         bytes > 2 * rewritten + SLACK || bytes > room / 2 && bytes > rewritten + rewritten / 4

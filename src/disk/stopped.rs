@@ -8,7 +8,7 @@ use super::batch::Entry;
 use super::error::{Error, at};
 use super::layout::{Label, is_locked};
 use super::store::{Contents, files, read};
-use crate::protocol::types::FolderId;
+use crate::protocol::types::StoreId;
 
 /// Every directory of records in `path`, in the order of their names.
 ///
@@ -41,7 +41,7 @@ pub(crate) fn read_store(dir: &Path, take: impl FnMut(&Entry<'_>)) -> Result<Con
 
 /// The id of the `NAME.disk` that contains this directory of records. A manifest identifies the
 /// members by these ids.
-pub(crate) fn id_of_store(dir: &Path) -> Option<FolderId> {
+pub(crate) fn id_of_store(dir: &Path) -> Option<StoreId> {
     Some(Label::read(&dir.join("..")).ok()??.id)
 }
 

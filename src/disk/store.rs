@@ -42,7 +42,7 @@ pub(crate) struct Store {
     /// The last file, if it accepts more batches.
     open: Option<File>,
     /// The first file of the compaction in progress.
-    rewrite: Option<u64>,
+    compaction: Option<u64>,
     /// The total size of the files after the last compaction.
     rewritten: u64,
     /// Whether the files may lack batches that were written. Only a compaction repairs this.
@@ -71,7 +71,7 @@ impl Store {
             limit,
             files: Files::none(),
             open: None,
-            rewrite: None,
+            compaction: None,
             rewritten: 0,
             has_lost: false,
             has_failed_sync: false,
@@ -83,7 +83,7 @@ impl Store {
     }
 
     /// Simulates power losses: dropping this store discards everything that was not fsynced.
-    pub(crate) fn play_power_cuts(&mut self) {
+    pub(crate) fn simulate_power_losses(&mut self) {
         self.unsynced = Some(Vec::new());
     }
 
@@ -167,7 +167,7 @@ impl Store {
         }
         let more = (HEAD_LEN + FRAME_LEN) as u64 + batch.len();
         self.limit.check(self.place.dir(), self.bytes(), more)?;
-        self.has_records |= !batch.is_note();
+        self.has_records |= !batch.is_manifest();
         self.append(batch)
     }
 
@@ -203,14 +203,14 @@ impl Store {
     }
 
     /// Records for the next reader whether the last checkpoint failed. This is best effort.
-    pub(crate) fn note_refusal(&mut self, has_refused: bool) {
+    pub(crate) fn set_refused(&mut self, has_refused: bool) {
         if self.has_failed_sync && has_refused {
             self.mark_failed_sync();
         }
-        self.refusal.note(has_refused);
+        self.refusal.set(has_refused);
     }
 
-    /// The marker of [`note_refusal`](Self::note_refusal), for other threads.
+    /// The marker of [`set_refused`](Self::set_refused), for other threads.
     pub(crate) fn refusal(&self) -> Arc<Refusal> {
         Arc::clone(&self.refusal)
     }
@@ -221,9 +221,9 @@ impl Store {
     }
 
     /// Whether enough old versions have piled up for a compaction.
-    pub(crate) fn wants_rewrite(&self) -> bool {
+    pub(crate) fn wants_compaction(&self) -> bool {
         self.limit
-            .wants_rewrite(self.place.dir(), self.bytes(), self.rewritten)
+            .wants_compaction(self.place.dir(), self.bytes(), self.rewritten)
     }
 
     /// Whether the files may lack batches, and no compaction has begun since.
@@ -232,23 +232,23 @@ impl Store {
     }
 
     /// Begins a compaction. Each record must now be written again.
-    pub(crate) fn begin_rewrite(&mut self) -> Result<(), Error> {
+    pub(crate) fn begin_compaction(&mut self) -> Result<(), Error> {
         self.begin_file(self.files.first)?;
-        (self.rewrite, self.has_lost) = (self.files.last(), false);
+        (self.compaction, self.has_lost) = (self.files.last(), false);
         Ok(())
     }
 
     /// Deletes the files from before the compaction. Does nothing if an fsync has failed since the
     /// compaction began.
-    pub(crate) fn end_rewrite(&mut self) -> Result<(), Error> {
-        let Some(first) = self.rewrite else {
+    pub(crate) fn end_compaction(&mut self) -> Result<(), Error> {
+        let Some(first) = self.compaction else {
             return Ok(());
         };
         // The header of the new file makes the old files obsolete, whichever of them survive a
         // power loss.
         self.begin_file(first)?;
         let old = self.files.drop_before(first);
-        (self.rewrite, self.rewritten) = (None, self.bytes());
+        (self.compaction, self.rewritten) = (None, self.bytes());
         if std::mem::take(&mut self.has_failed_sync) {
             delete(&self.dir.join(SYNC_FAILED))?;
         }
@@ -347,7 +347,7 @@ impl Store {
 
     /// Records that the batches since the last fsync may be missing on the disk.
     fn lose(&mut self) {
-        (self.open, self.rewrite, self.has_lost) = (None, None, true);
+        (self.open, self.compaction, self.has_lost) = (None, None, true);
     }
 
     fn on_failed_sync(&mut self) {

@@ -19,7 +19,7 @@ use tempfile::{TempDir, tempdir};
 use super::dir::private_file;
 use super::file::{FRAME_LEN, HEAD_LEN};
 use super::{Batch, Contents, Entry, Error, Limit, Place, Store};
-use crate::protocol::disks::Note;
+use crate::protocol::disks::Manifest;
 use crate::protocol::engine::Records as _;
 use crate::protocol::types::{Epoch, Kind, NodeName};
 
@@ -124,7 +124,7 @@ fn read(store: &mut Store) -> Result<(Contents, Records), Error> {
     let contents = store.read(|entry| match *entry {
         Entry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
         Entry::Removal { name, .. } => drop(records.remove(&text(name))),
-        Entry::Note(_) => {}
+        Entry::Manifest(_) => {}
     })?;
     Ok((contents, records))
 }
@@ -143,10 +143,10 @@ fn removal(name: &str) -> Batch {
     batch
 }
 
-fn note(changes: u64) -> Note {
-    Note {
+fn manifest(changes: u64) -> Manifest {
+    Manifest {
         changes,
-        ..Note::default()
+        ..Manifest::default()
     }
 }
 
@@ -213,25 +213,25 @@ fn entries_come_back_as_they_were_written() -> Result<(), Error> {
 }
 
 #[test]
-fn a_reader_finds_the_last_note_and_the_latest_generation() -> Result<(), Error> {
+fn a_reader_finds_the_last_manifest_and_the_latest_generation() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    store.write(&mut Batch::of_note(&note(1)))?;
+    store.write(&mut Batch::of_manifest(&manifest(1)))?;
     assert!(!read(&mut store)?.0.found.has_records);
-    store.write(&mut Batch::of_note(&note(2)))?;
+    store.write(&mut Batch::of_manifest(&manifest(2)))?;
     let mut batch = Batch::default();
     batch.put(KIND, "a", Epoch(9), 1, b"x");
     batch.put(KIND, "b", Epoch(4), 1, b"x");
     store.write(&mut batch)?;
     drop(store);
     let found = data.open().1.found;
-    assert_eq!((found.note, found.generation), (note(2), Epoch(9)));
+    assert_eq!((found.manifest, found.generation), (manifest(2), Epoch(9)));
     assert!(found.has_records);
     Ok(())
 }
 
 #[test]
-fn an_end_that_was_cut_off_costs_the_last_batch_and_is_told() {
+fn a_torn_tail_costs_the_last_batch_and_is_reported() {
     let data = Data::new();
     let (mut store, ..) = data.open();
     write(&mut store, &[("a", "1")]);
@@ -250,10 +250,10 @@ fn an_end_that_was_cut_off_costs_the_last_batch_and_is_told() {
 }
 
 #[test]
-fn a_played_power_cut_takes_all_that_was_not_synced() -> Result<(), Error> {
+fn a_simulated_power_loss_drops_all_that_was_not_synced() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    store.play_power_cuts();
+    store.simulate_power_losses();
     write(&mut store, &[("a", "1")]);
     store.sync()?;
     write(&mut store, &[("a", "2")]);
@@ -285,7 +285,7 @@ fn a_file_without_a_head_was_never_used() {
 }
 
 #[test]
-fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
+fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
     let data = Data::new();
     let mut store = data.store(Limit::MIN);
     store.open()?;
@@ -296,12 +296,12 @@ fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
     for number in 0..100 {
         let busy = [("busy", &*long), ("last", &number.to_string())];
         write(&mut store, &busy);
-        if store.wants_rewrite() {
-            store.begin_rewrite()?;
+        if store.wants_compaction() {
+            store.begin_compaction()?;
             write(&mut store, &busy);
             write(&mut store, &[("rare", "1")]);
-            store.end_rewrite()?;
-            assert!(!store.wants_rewrite());
+            store.end_compaction()?;
+            assert!(!store.wants_compaction());
             rewrites += 1;
         }
         assert_eq!(store.bytes(), data.bytes());
@@ -314,11 +314,11 @@ fn a_rewrite_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
 }
 
 #[test]
-fn far_below_the_limit_a_rewrite_waits_until_most_bytes_are_old_versions() {
+fn far_below_the_limit_compaction_waits_until_most_bytes_are_old_versions() {
     // This path does not exist, so the free space on this machine plays no role.
     let data = Data::new();
     let wants = |mib: u64, rewritten_mib: u64| {
-        Limit::DEFAULT.wants_rewrite(&data.dir(), mib << 20, rewritten_mib << 20)
+        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, rewritten_mib << 20)
     };
     assert!(!wants(64, 0) && wants(65, 0));
     assert!(!wants(2_064, 1_000) && wants(2_065, 1_000));
@@ -340,11 +340,11 @@ fn a_full_file_is_followed_by_the_next_one() {
 }
 
 #[test]
-fn a_rewrite_that_did_not_end_changes_nothing() -> Result<(), Error> {
+fn an_unfinished_compaction_changes_nothing() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
     write(&mut store, &[("a", "1"), ("b", "1")]);
-    store.begin_rewrite()?;
+    store.begin_compaction()?;
     write(&mut store, &[("a", "2")]);
     drop(store);
     assert_eq!(data.open().2, records(&[("a", "2"), ("b", "1")]));
@@ -352,14 +352,14 @@ fn a_rewrite_that_did_not_end_changes_nothing() -> Result<(), Error> {
 }
 
 #[test]
-fn files_that_a_power_cut_brings_back_do_not_count() -> Result<(), Error> {
+fn files_that_a_power_loss_brings_back_are_ignored() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
     write(&mut store, &[("a", "1"), ("gone", "1")]);
     let old = bytes_of(&data.file(1));
-    store.begin_rewrite()?;
+    store.begin_compaction()?;
     write(&mut store, &[("a", "1")]);
-    store.end_rewrite()?;
+    store.end_compaction()?;
     drop(store);
     replace(&data.file(1), old);
     assert_eq!(data.open().2, records(&[("a", "1")]));

@@ -81,8 +81,8 @@ pub(super) fn through<T>(
     if SocketAddr::from_pathname(&socket).is_ok() {
         return open(socket);
     }
-    let folder = File::open(dir)?;
-    let opened = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
+    let dir_handle = File::open(dir)?;
+    let opened = PathBuf::from(format!("/proc/self/fd/{}", dir_handle.as_raw_fd()));
     if opened.exists() {
         return open(opened.join(file));
     }

@@ -312,10 +312,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_term_comes_back_and_no_cut_one_does(term in any_term(), cut in any::<prop::sample::Index>()) {
+        fn any_term_round_trips_and_no_truncated_one_does(term in any_term(), truncate_at in any::<prop::sample::Index>()) {
             let bytes = bytes_of(&term);
             prop_assert_eq!(Reader(&bytes).whole(), Some(term));
-            prop_assert_eq!(Reader(&bytes[..cut.index(bytes.len())]).whole(), None);
+            prop_assert_eq!(Reader(&bytes[..truncate_at.index(bytes.len())]).whole(), None);
         }
 
         #[test]

@@ -39,7 +39,7 @@ pub(super) struct Listener {
     names: Arc<Names>,
     cookie: CookieFile,
     /// Each admitted peer holds a permit until its jobs have ended.
-    seats: Semaphore,
+    peer_permits: Semaphore,
     is_closing: watch::Sender<bool>,
     /// Log rate limits, since any local process can trigger log lines. They are separate so that
     /// lines about foreign clients cannot crowd out lines about Erlang nodes.
@@ -96,7 +96,7 @@ impl Listener {
         Self {
             names: Arc::new(names),
             cookie,
-            seats: Semaphore::new(PEERS_MAX),
+            peer_permits: Semaphore::new(PEERS_MAX),
             is_closing: watch::Sender::new(false),
             strangers: Throttle::default(),
             peers: Throttle::default(),
@@ -138,11 +138,11 @@ impl Listener {
     /// Graceful shutdown: stops reading and admitting, and waits until all jobs have ended.
     pub(super) async fn drain(&self) {
         self.is_closing.send_replace(true);
-        let _all = self.seats.acquire_many(PEERS_MAX as u32).await;
+        let _all = self.peer_permits.acquire_many(PEERS_MAX as u32).await;
     }
 
     async fn serve(&self, mut stream: TcpStream, unproven: Place) {
-        let (peer, _seat) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
+        let (peer, _permit) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
             Ok(Ok(admitted)) => admitted,
             Ok(Err(Refusal::Peer(text))) => return self.log(&self.peers, &text),
             Ok(Err(Refusal::Stranger)) => {
@@ -198,9 +198,9 @@ impl Listener {
                 "{PEERS_MAX} are connected already; end some of them"
             ))
         };
-        let seat = self.seats.try_acquire().map_err(full)?;
+        let permit = self.peer_permits.try_acquire().map_err(full)?;
         peer.welcome(stream, &cookie).await?;
-        Ok((peer, seat))
+        Ok((peer, permit))
     }
 
     fn log(&self, throttle: &Throttle, text: &str) {

@@ -117,10 +117,10 @@ fn no_damaged_frame_hurts_a_session() {
     );
     proptest!(|(picks in vec((any::<Index>(), damage, prop::option::weighted(0.2, any::<Index>())), 1..40))| {
         let mut session = Session::new(Arc::clone(&names), flags);
-        for (pick, damage, cut) in picks {
+        for (pick, damage, truncate_at) in picks {
             let mut frame = pick.get(&frames).clone();
             damage.into_iter().for_each(|(at, byte)| *at.get_mut(&mut frame) = byte);
-            frame.truncate(cut.map_or(usize::MAX, |cut| cut.index(frame.len())));
+            frame.truncate(truncate_at.map_or(usize::MAX, |truncate_at| truncate_at.index(frame.len())));
             let said = runtime.block_on(answers(&mut session, &frame));
             prop_assert!(said.unwrap_or_default().len() <= 3 && session.has_room());
         }

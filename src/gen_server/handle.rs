@@ -39,7 +39,7 @@ pub struct Server<G> {
     retries: Option<Duration>,
     patience: Option<Duration>,
     /// Whether calls are durable: an answer waits for the disks.
-    is_sure: bool,
+    is_durable: bool,
     /// The handler that created this handle.
     handler: Option<Arc<Handler>>,
     of: PhantomData<fn(G)>,
@@ -78,7 +78,7 @@ impl<G: GenServer> Server<G> {
             once: None,
             retries: None,
             patience: None,
-            is_sure: G::SURE,
+            is_durable: G::SURE,
             handler: None,
             of: PhantomData,
         }
@@ -302,8 +302,8 @@ impl<G: GenServer> Server<G> {
     /// separate [`timeout`](Self::timeout).
     #[must_use]
     pub fn sure(self) -> Self {
-        let is_sure = true;
-        Self { is_sure, ..self }
+        let is_durable = true;
+        Self { is_durable, ..self }
     }
 
     /// Whether a call can be retried safely.
@@ -322,7 +322,7 @@ impl<G: GenServer> Server<G> {
         Self {
             once: None,
             retries: None,
-            is_sure: false,
+            is_durable: false,
             ..self.clone()
         }
     }
@@ -374,7 +374,7 @@ impl<G: GenServer> Server<G> {
             reading.end(answer.as_ref().err());
         }
         if let (Err(error), Some(handler)) = (&answer, &self.handler) {
-            handler.note_failure(error);
+            handler.record_failure(error);
         }
         let outcome = answer?;
         encoding::read(call::read_outcome(&outcome)?).map_err(|reason| {
@@ -461,21 +461,21 @@ impl<G: GenServer> Server<G> {
             let backed_up = handler.backed_up(&*self.calls, self.patience);
             Box::pin(backed_up).await?;
         }
-        if self.is_sure {
-            return Box::pin(self.send_sure(key, request)).await;
+        if self.is_durable {
+            return Box::pin(self.send_durable(key, request)).await;
         }
         let asked = self.calls.ask(key, request, self.patience)?;
         asked.outcome().await
     }
 
-    async fn send_sure(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
+    async fn send_durable(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
         if !G::ON_DISK {
             return Err(CallError::Failed(format!(
                 "its answer must be on disk, and the type '{}' stays off the disk (ON_DISK); ask for one of the two",
                 G::NAME
             )));
         }
-        let since = self.calls.begin_sure()?;
+        let since = self.calls.begin_durable()?;
         let outcome = self
             .calls
             .ask(key, request, self.patience)?
@@ -494,7 +494,7 @@ impl<G> Clone for Server<G> {
             once: self.once.clone(),
             retries: self.retries,
             patience: self.patience,
-            is_sure: self.is_sure,
+            is_durable: self.is_durable,
             handler: self.handler.clone(),
             of: PhantomData,
         }

@@ -47,9 +47,9 @@ pub(super) trait Exposed: Send + Sync {
 pub(super) struct Types(BTreeMap<&'static str, Box<dyn Exposed>>);
 
 impl Types {
-    pub(super) fn add<G: GenServer>(&mut self, is_sure: bool) {
+    pub(super) fn add<G: GenServer>(&mut self, is_durable: bool) {
         let of = PhantomData::<fn(G)>;
-        self.0.insert(G::NAME, Box::new(Typed { is_sure, of }));
+        self.0.insert(G::NAME, Box::new(Typed { is_durable, of }));
     }
 
     pub(super) fn names(&self) -> Vec<&'static str> {
@@ -66,7 +66,7 @@ impl Types {
 }
 
 struct Typed<G> {
-    is_sure: bool,
+    is_durable: bool,
     of: PhantomData<fn(G)>,
 }
 
@@ -76,7 +76,11 @@ impl<G: GenServer> Typed<G> {
         if let Some(id) = at.id {
             server = server.with_id(id);
         }
-        if self.is_sure { server.sure() } else { server }
+        if self.is_durable {
+            server.sure()
+        } else {
+            server
+        }
     }
 }
 

@@ -61,11 +61,11 @@ pub(crate) enum Why {
     /// Fewer nodes are present than the bootstrap needs.
     TooFew { there: usize, wanted: usize },
     /// The node is absent, and its store is needed.
-    HasFolder,
+    StoreNeeded,
     /// The node is present, with a different store than before.
-    OtherFolder,
+    OtherStore,
     /// The node is present, but its store holds less than before.
-    OldFolder,
+    OldStore,
     /// The node is present and its store is needed, but the store could revive deleted actors.
     OutdatedStore,
     /// The node is present and its store is needed, but some of the store's entries cannot be read.
@@ -73,9 +73,9 @@ pub(crate) enum Why {
     /// The node is present, with the data directory of another cluster.
     OtherCluster,
     /// The node is present, and is still reading its store.
-    ReadsFolder,
+    ReadingStore,
     /// The node is a member, and has a clone of our store.
-    SameFolder,
+    ClonedStore,
     /// The node is a member, and its disk accepts no writes.
     DiskGivenUp,
 }
@@ -105,11 +105,11 @@ impl Why {
             Self::TooFew { there, wanted } => {
                 format!("{there} of the {wanted} nodes that begin the cluster are there")
             }
-            Self::HasFolder => "the newest state may be in a store that is not here".to_owned(),
-            Self::OtherFolder => {
+            Self::StoreNeeded => "the newest state may be in a store that is not here".to_owned(),
+            Self::OtherStore => {
                 "the data directory is empty, or is not the same as before".to_owned()
             }
-            Self::OldFolder => "the store is an old copy, or has lost its records".to_owned(),
+            Self::OldStore => "the store is an old copy, or has lost its records".to_owned(),
             Self::OutdatedStore => {
                 "the store is older than the others, and has actors that these may lack".to_owned()
             }
@@ -119,8 +119,8 @@ impl Why {
             Self::OtherCluster => {
                 "the data directory there is of another cluster than the one here".to_owned()
             }
-            Self::ReadsFolder => "the store is still being read".to_owned(),
-            Self::SameFolder => {
+            Self::ReadingStore => "the store is still being read".to_owned(),
+            Self::ClonedStore => {
                 "that node has a copy of this node's data directory, as on a cloned machine"
                     .to_owned()
             }
@@ -154,11 +154,11 @@ impl Why {
             Self::TooFew { .. } => {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
-            Self::HasFolder => format!("start {it}"),
-            Self::OtherFolder | Self::OldFolder => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
+            Self::StoreNeeded => format!("start {it}"),
+            Self::OtherStore | Self::OldStore => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
-            Self::ReadsFolder => "wait a moment".to_owned(),
-            Self::SameFolder => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
+            Self::ReadingStore => "wait a moment".to_owned(),
+            Self::ClonedStore => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
             Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }
@@ -174,9 +174,9 @@ impl Why {
             | Self::Broken(_)
             | Self::NoNode
             | Self::AnotherNode(_)
-            | Self::HasFolder
-            | Self::OtherFolder
-            | Self::OldFolder
+            | Self::StoreNeeded
+            | Self::OtherStore
+            | Self::OldStore
             | Self::OtherCluster => true,
             Self::Tls
             | Self::AnotherCookie
@@ -186,8 +186,8 @@ impl Why {
             | Self::TooFew { .. }
             | Self::OutdatedStore
             | Self::DamagedStore
-            | Self::ReadsFolder
-            | Self::SameFolder
+            | Self::ReadingStore
+            | Self::ClonedStore
             | Self::DiskGivenUp => false,
         }
     }
@@ -196,13 +196,13 @@ impl Why {
     fn is_linked(&self) -> bool {
         matches!(
             self,
-            Self::OtherFolder
-                | Self::OldFolder
+            Self::OtherStore
+                | Self::OldStore
                 | Self::OutdatedStore
                 | Self::DamagedStore
                 | Self::OtherCluster
-                | Self::ReadsFolder
-                | Self::SameFolder
+                | Self::ReadingStore
+                | Self::ClonedStore
                 | Self::DiskGivenUp
         )
     }
@@ -226,7 +226,7 @@ impl fmt::Display for Reason {
 }
 
 /// Records why `node` could not link to `peer`. Returns whether the previous reason was the same.
-pub(crate) fn note(node: &str, peer: &str, reason: Reason) -> bool {
+pub(crate) fn record(node: &str, peer: &str, reason: Reason) -> bool {
     let mut reasons = lock(&REASONS);
     if reasons.len() >= NODES_MAX && !reasons.contains_key(peer) {
         reasons.clear();
@@ -238,7 +238,7 @@ pub(crate) fn note(node: &str, peer: &str, reason: Reason) -> bool {
 
 /// Records that too few nodes are present for the bootstrap, unless another reason is known for
 /// that peer.
-pub(crate) fn note_too_few(node: &str, peer: &str, there: usize, wanted: usize) {
+pub(crate) fn record_too_few(node: &str, peer: &str, there: usize, wanted: usize) {
     let mut reasons = lock(&REASONS);
     let of_peer = reasons.entry(peer.to_owned()).or_default();
     let is_other = |reason: &Reason| !matches!(reason.why, Why::TooFew { .. });
@@ -250,25 +250,25 @@ pub(crate) fn note_too_few(node: &str, peer: &str, there: usize, wanted: usize) 
 
 /// Records that `node` waits for `peer` because of its store. If the peer is not linked, an
 /// existing reason for that is more useful and stays.
-pub(crate) fn note_wait(node: &str, peer: &str, why: Why) {
+pub(crate) fn record_wait(node: &str, peer: &str, why: Why) {
     let of_link = reason(node, peer).filter(|(_, reason)| !reason.why.is_linked());
     if why.is_linked() || of_link.is_none() {
         let addr = String::new();
-        note(node, peer, Reason { why, addr });
+        record(node, peer, Reason { why, addr });
     }
 }
 
 /// Records the peers for which the wait of `node` times out within a minute.
-pub(crate) fn note_brief(node: &str, peers: Vec<String>) {
+pub(crate) fn record_brief_wait(node: &str, peers: Vec<String>) {
     match peers.is_empty() {
         true => lock(&BRIEF).remove(node),
         false => lock(&BRIEF).insert(node.to_owned(), peers),
     };
 }
 
-/// Clears the reason that [`note_wait`] recorded.
+/// Clears the reason that [`record_wait`] recorded.
 pub(crate) fn end_wait(node: &str, peer: &str) {
-    let is_wait = |why: Why| why.is_linked() || why == Why::HasFolder;
+    let is_wait = |why: Why| why.is_linked() || why == Why::StoreNeeded;
     if reason(node, peer).is_some_and(|(_, reason)| is_wait(reason.why)) {
         clear(node, peer);
     }
@@ -285,7 +285,7 @@ pub(crate) fn clear(node: &str, peer: &str) {
 
 /// Clears all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
-    note_brief(node, Vec::new());
+    record_brief_wait(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
         of_peer.remove(node);
         !of_peer.is_empty()
@@ -419,20 +419,20 @@ fn groups<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<Group<'a>> {
 mod tests {
     use super::*;
 
-    fn note_all(why: &Why, nodes: &[(&str, &str)]) {
+    fn record_all(why: &Why, nodes: &[(&str, &str)]) {
         for (name, addr) in nodes {
             let (why, addr) = (why.clone(), (*addr).to_owned());
-            note("a@unlinked", name, Reason { why, addr });
+            record("a@unlinked", name, Reason { why, addr });
         }
     }
 
     #[test]
     fn the_advice_fits_the_reason() {
-        note_all(
+        record_all(
             &Why::NobodyListens,
             &[("b@unlinked", "h:1"), ("c@unlinked", "h:2")],
         );
-        note_all(&Why::SameName, &[("d@unlinked", "h:3")]);
+        record_all(&Why::SameName, &[("d@unlinked", "h:3")]);
         assert_eq!(
             waits_for(["b@unlinked", "d@unlinked", "c@unlinked"]),
             "waiting for b@unlinked, c@unlinked: nobody listens at h:1, h:2; start them there, or correct the address, \

@@ -169,7 +169,7 @@ async fn serve(
     }
     if !attempt.is_detour {
         hub.seen
-            .note_from(&request.peer.member.addr, addr.ip(), own);
+            .record_from(&request.peer.member.addr, addr.ip(), own);
     }
     let have = match verdict {
         Verdict::Accept { have, .. } => have,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cookie::Cookie;
-use super::cuts::Cuts;
+use super::cuts::Partitions;
 use crate::config::PORTS;
 
 /// The configuration of the network layer.
@@ -29,7 +29,7 @@ pub(crate) struct NetConfig {
     /// more often.
     pub(crate) silence: Duration,
     /// The network partitions that a test has injected.
-    pub(crate) cuts: Option<Arc<Cuts>>,
+    pub(crate) partitions: Option<Arc<Partitions>>,
 }
 
 impl NetConfig {
@@ -44,7 +44,7 @@ impl NetConfig {
             cookie,
             dial_timeout,
             silence: Duration::from_millis(600),
-            cuts: None,
+            partitions: None,
         }
     }
 }

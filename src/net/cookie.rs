@@ -309,12 +309,12 @@ impl Flaw {
 /// default file, and only if it is missing.
 fn making(path: &Path) -> String {
     let file = path.display();
-    let folder = path
+    let dir = path
         .parent()
-        .filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
-    let folder = folder.map_or_else(String::new, |it| format!("mkdir -p '{}'; ", it.display()));
+        .filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    let dir = dir.map_or_else(String::new, |it| format!("mkdir -p '{}'; ", it.display()));
     format!(
-        "for all nodes, this makes a good one: (umask 077; {folder}head -c 32 /dev/urandom | base64 >'{file}')"
+        "for all nodes, this makes a good one: (umask 077; {dir}head -c 32 /dev/urandom | base64 >'{file}')"
     )
 }
 

@@ -10,15 +10,15 @@ use tokio::sync::watch;
 
 /// The pairs of nodes that cannot reach each other. A node is identified by its listening address.
 #[derive(Debug, Default)]
-pub(crate) struct Cuts(watch::Sender<BTreeSet<[SocketAddr; 2]>>);
+pub(crate) struct Partitions(watch::Sender<BTreeSet<[SocketAddr; 2]>>);
 
-impl Cuts {
+impl Partitions {
     /// Partitions two nodes from each other, or heals that partition.
-    pub(crate) fn set(&self, one: SocketAddr, other: SocketAddr, is_cut: bool) {
-        self.0.send_modify(|cuts| {
-            match is_cut {
-                true => cuts.insert(pair(one, other)),
-                false => cuts.remove(&pair(one, other)),
+    pub(crate) fn set(&self, one: SocketAddr, other: SocketAddr, is_partitioned: bool) {
+        self.0.send_modify(|partitions| {
+            match is_partitioned {
+                true => partitions.insert(pair(one, other)),
+                false => partitions.remove(&pair(one, other)),
             };
         });
     }
@@ -31,21 +31,31 @@ impl Cuts {
     /// Waits while the two nodes are partitioned.
     pub(super) async fn healed(&self, one: SocketAddr, other: SocketAddr) {
         // This fails only if the sender is dropped, and we own it.
-        let mut cuts = self.0.subscribe();
-        let _ = cuts.wait_for(|cuts| !is_cut(cuts, one, &[other])).await;
+        let mut partitions = self.0.subscribe();
+        let _ = partitions
+            .wait_for(|partitions| !is_partitioned(partitions, one, &[other]))
+            .await;
     }
 
     /// Waits until `one` is partitioned from any of `others`.
-    pub(super) async fn cut(&self, one: SocketAddr, others: &[SocketAddr]) {
+    pub(super) async fn partitioned(&self, one: SocketAddr, others: &[SocketAddr]) {
         // This fails only if the sender is dropped, and we own it.
-        let mut cuts = self.0.subscribe();
-        let _ = cuts.wait_for(|cuts| is_cut(cuts, one, others)).await;
+        let mut partitions = self.0.subscribe();
+        let _ = partitions
+            .wait_for(|partitions| is_partitioned(partitions, one, others))
+            .await;
     }
 }
 
 /// Whether `one` is partitioned from any of `others`.
-fn is_cut(cuts: &BTreeSet<[SocketAddr; 2]>, one: SocketAddr, others: &[SocketAddr]) -> bool {
-    others.iter().any(|other| cuts.contains(&pair(one, *other)))
+fn is_partitioned(
+    partitions: &BTreeSet<[SocketAddr; 2]>,
+    one: SocketAddr,
+    others: &[SocketAddr],
+) -> bool {
+    others
+        .iter()
+        .any(|other| partitions.contains(&pair(one, *other)))
 }
 
 fn pair(one: SocketAddr, other: SocketAddr) -> [SocketAddr; 2] {

@@ -67,7 +67,7 @@ async fn try_there(hub: &Hub, addr: &str, at: Option<SocketAddr>) -> Option<TcpS
     // Another machine's loopback address is useless here.
     let at = at.filter(|at| !at.ip().is_loopback() && hub.seen.at(addr) != Some(*at))?;
     let direct = timeout(PASS_MAX, reach::connect(hub, at)).await.ok()?;
-    hub.seen.note(addr, at);
+    hub.seen.record(addr, at);
     direct.ok()
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn pass(
         tokio::select! {
             // When one end closes the connection, the other end sees that, too.
             _ = copy_bidirectional(&mut here, &mut there) => {}
-            () = hub.is_cut(&ends) => {}
+            () = hub.partitioned_from(&ends) => {}
             // If this node is cut off for a while, it never sees the two connections close.
             () = onward.reaches(Stage::Lost) => {}
             () = hub.stops() => {}

@@ -251,7 +251,7 @@ pub(super) async fn agree(
     if let Ok(at) = at
         && !attempt.is_detour
     {
-        hub.seen.note(&peer.addr, at);
+        hub.seen.record(&peer.addr, at);
     }
     if let Err(refusal) = hub.admit(&proposal.peer) {
         tell(&mut stream, refusal.clone()).await;

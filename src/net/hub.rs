@@ -160,17 +160,19 @@ impl Hub {
 
     /// Waits while a test has partitioned this node from the one at that address.
     pub(super) async fn reaches(&self, peer: SocketAddr) {
-        if let Some(cuts) = &self.config.cuts {
-            cuts.healed(self.addr, peer).await;
+        if let Some(partitions) = &self.config.partitions {
+            partitions.healed(self.addr, peer).await;
         }
     }
 
     /// Waits until a test partitions this node from any of these peers.
-    pub(super) async fn is_cut(&self, peers: &[Arc<str>]) {
-        match &self.config.cuts {
-            Some(cuts) => {
+    pub(super) async fn partitioned_from(&self, peers: &[Arc<str>]) {
+        match &self.config.partitions {
+            Some(partitions) => {
                 let peers = peers.iter().filter_map(|addr| addr.parse().ok());
-                cuts.cut(self.addr, &Vec::from_iter(peers)).await;
+                partitions
+                    .partitioned(self.addr, &Vec::from_iter(peers))
+                    .await;
             }
             None => std::future::pending().await,
         }

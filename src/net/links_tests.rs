@@ -7,7 +7,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
 use super::cookie::Cookie;
-use super::cuts::Cuts;
+use super::cuts::Partitions;
 use super::*;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -19,11 +19,11 @@ struct Node {
 }
 
 impl Node {
-    async fn start(name: &str, cuts: &Arc<Cuts>) -> Self {
+    async fn start(name: &str, partitions: &Arc<Partitions>) -> Self {
         let (sink, events) = unbounded_channel();
         let config = NetConfig {
             listen: Some(names::loopback(0)),
-            cuts: Some(Arc::clone(cuts)),
+            partitions: Some(Arc::clone(partitions)),
             ..NetConfig::new(Cookie::of(b"secret"))
         };
         static LIFE: AtomicU64 = AtomicU64::new(1);
@@ -73,9 +73,9 @@ impl Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
-    let cuts = Arc::default();
-    let mut a = Node::start("a@links", &cuts).await;
-    let mut b = Node::start("b@links", &cuts).await;
+    let partitions = Arc::default();
+    let mut a = Node::start("a@links", &partitions).await;
+    let mut b = Node::start("b@links", &partitions).await;
     assert_eq!(a.dial(&b).await, Ok(b.me.clone()));
     assert_eq!(a.next().await, Event::LinkUp(b.me.clone()));
     assert_eq!(b.next().await, Event::LinkUp(a.me.clone()));
@@ -100,10 +100,10 @@ async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_that_dial_each_other_at_once_have_one_link() {
-    let cuts = Arc::default();
+    let partitions = Arc::default();
     for _ in 0..20 {
-        let mut a = Node::start("a@links", &cuts).await;
-        let mut b = Node::start("b@links", &cuts).await;
+        let mut a = Node::start("a@links", &partitions).await;
+        let mut b = Node::start("b@links", &partitions).await;
         let (one, other) = tokio::join!(a.dial(&b), b.dial(&a));
         assert_eq!((one, other), (Ok(b.me.clone()), Ok(a.me.clone())));
         let (one, other) = (a.me.clone(), b.me.clone());
@@ -120,16 +120,16 @@ async fn two_that_dial_each_other_at_once_have_one_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_keeps_everything_back_until_it_is_healed() {
-    let cuts = Arc::default();
-    let mut a = Node::start("a@links", &cuts).await;
-    let mut b = Node::start("b@links", &cuts).await;
-    let c = Node::start("c@links", &cuts).await;
+async fn a_partition_holds_everything_back_until_it_heals() {
+    let partitions = Arc::default();
+    let mut a = Node::start("a@links", &partitions).await;
+    let mut b = Node::start("b@links", &partitions).await;
+    let c = Node::start("c@links", &partitions).await;
     a.dial(&b).await.unwrap();
     a.next().await;
     b.next().await;
-    let set = |one: &Node, other: &Node, is_cut| {
-        cuts.set(one.net.local_addr(), other.net.local_addr(), is_cut);
+    let set = |one: &Node, other: &Node, is_partitioned| {
+        partitions.set(one.net.local_addr(), other.net.local_addr(), is_partitioned);
     };
     set(&a, &b, true);
     set(&c, &a, true);
@@ -156,11 +156,12 @@ async fn a_cut_keeps_everything_back_until_it_is_healed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_third_node_passes_on_what_has_no_direct_way() {
-    let cuts: Arc<Cuts> = Arc::default();
-    let mut a = Node::start("a@links", &cuts).await;
-    let b = Node::start("b@links", &cuts).await;
-    let c = Node::start("c@links", &cuts).await;
-    let set = |is_cut| cuts.set(a.net.local_addr(), b.net.local_addr(), is_cut);
+    let partitions: Arc<Partitions> = Arc::default();
+    let mut a = Node::start("a@links", &partitions).await;
+    let b = Node::start("b@links", &partitions).await;
+    let c = Node::start("c@links", &partitions).await;
+    let set =
+        |is_partitioned| partitions.set(a.net.local_addr(), b.net.local_addr(), is_partitioned);
     let is_detour = |node: &Node, peer: &Node| {
         let links = node.net.hub.links().into_iter();
         let mut links = links.filter(|link| *link.peer_id() == peer.me.id);
@@ -185,10 +186,12 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     let asked = a.net.ask(&b.me.id.name, b"hello", &mut answer).await;
     assert!(asked.is_ok() && answer == b"hello", "{asked:?}");
     // The direct path recovers, breaks again, and recovers again.
-    for is_cut in [false, true, false] {
-        set(is_cut);
+    for is_partitioned in [false, true, false] {
+        set(is_partitioned);
         until("the link takes the right path", || {
-            is_detour(&a, &b) == is_cut && is_detour(&b, &a) == is_cut && a.send(&b, b"x")
+            is_detour(&a, &b) == is_partitioned
+                && is_detour(&b, &a) == is_partitioned
+                && a.send(&b, b"x")
         })
         .await;
     }
@@ -223,10 +226,10 @@ fn talk(one: &Node, other: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_that_have_nothing_to_say_keep_their_links() {
-    let cuts = Arc::default();
-    let a = Node::start("a@links", &cuts).await;
-    let b = Node::start("b@links", &cuts).await;
-    let c = Node::start("c@links", &cuts).await;
+    let partitions = Arc::default();
+    let a = Node::start("a@links", &partitions).await;
+    let b = Node::start("b@links", &partitions).await;
+    let c = Node::start("c@links", &partitions).await;
     for (one, other) in [(&a, &b), (&a, &c), (&b, &c)] {
         one.dial(other).await.unwrap();
     }
@@ -249,11 +252,11 @@ async fn peers_that_have_nothing_to_say_keep_their_links() {
 /// earlier incarnation at that address has ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_found_where_it_was_seen_but_that_proves_no_address() {
-    let cuts = Arc::default();
-    let a = Node::start("a@seen", &cuts).await;
-    let b = Node::start("b@seen", &cuts).await;
+    let partitions = Arc::default();
+    let a = Node::start("a@seen", &partitions).await;
+    let b = Node::start("b@seen", &partitions).await;
     let claimed = "nowhere.invalid:21500";
-    a.net.hub.seen.note(claimed, b.net.local_addr());
+    a.net.hub.seen.record(claimed, b.net.local_addr());
     assert!(a.net.identify(claimed).await.is_err());
     let found = a.net.dial(Some("b@seen"), claimed).await;
     assert_eq!(found, Ok(b.me.clone()));

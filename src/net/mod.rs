@@ -99,7 +99,7 @@ pub(crate) use self::ask::SILENCE_MAX;
 pub(crate) use self::ask::{AskError, QUESTION_MAX};
 pub(crate) use self::config::NetConfig;
 pub use self::counters::Counters;
-pub(crate) use self::cuts::Cuts;
+pub(crate) use self::cuts::Partitions;
 pub(crate) use self::dial::DialError;
 pub(crate) use self::event::{Event, Events};
 pub(crate) use self::frames::Ties;
@@ -244,7 +244,7 @@ impl Net {
         if let Some(seen) = self.hub.seen.at(named)
             && addr != named
         {
-            self.hub.seen.note(addr, seen);
+            self.hub.seen.record(addr, seen);
         }
     }
 

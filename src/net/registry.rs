@@ -53,7 +53,7 @@ pub(crate) struct Claim {
     file: File,
     before: Option<Record>,
     memory: Memory,
-    was_cut_off: bool,
+    ended_uncleanly: bool,
 }
 
 /// A name that was claimed on this machine.
@@ -157,7 +157,7 @@ impl Registry {
             )));
         }
         if meta.mode() & 0o022 != 0 {
-            rights::keep_folder(&real, meta.mode()).map_err(failed)?;
+            rights::secure_dir(&real, meta.mode()).map_err(failed)?;
         }
         Ok(Self { dir: real })
     }
@@ -210,7 +210,7 @@ impl Registry {
                         file,
                         before,
                         memory: record::memory(&text),
-                        was_cut_off: before.is_some() && text.ends_with(RUNS),
+                        ended_uncleanly: before.is_some() && text.ends_with(RUNS),
                     });
                 }
                 Err(TryLockError::WouldBlock) if attempt < CLAIM_TRIES => {
@@ -296,8 +296,8 @@ impl Claim {
 
     /// Whether the previous process of that name was killed or crashed before its node had shut
     /// down.
-    pub(crate) fn was_cut_off(&self) -> bool {
-        self.was_cut_off
+    pub(crate) fn ended_uncleanly(&self) -> bool {
+        self.ended_uncleanly
     }
 
     /// Records that our node has shut down cleanly.
@@ -391,16 +391,16 @@ mod tests {
                 .unwrap()
         };
         let first = claim();
-        assert!(!first.was_cut_off());
+        assert!(!first.ended_uncleanly());
         record(&first);
         drop(first);
         let second = claim();
-        assert!(second.was_cut_off());
+        assert!(second.ended_uncleanly());
         record(&second);
         second.leave();
         drop(second);
         let third = claim();
-        assert!(!third.was_cut_off());
+        assert!(!third.ended_uncleanly());
         assert!(third.before().is_some(), "the rest is still there");
     }
 

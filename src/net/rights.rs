@@ -54,7 +54,7 @@ pub(super) fn keep_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), Stri
 /// The problem and its remedy. Either the directory may have another use, like `/tmp`: it has the
 /// sticky bit, or has files but none of a node. Or it is world-writable, and that cannot be
 /// changed.
-pub(super) fn keep_folder(dir: &Path, mode: u32) -> Result<(), String> {
+pub(super) fn secure_dir(dir: &Path, mode: u32) -> Result<(), String> {
     const STICKY: u32 = 0o1000;
     let shown = dir.display();
     if mode & STICKY != 0 || !is_for_nodes(dir) {

@@ -133,7 +133,7 @@ fn tell(hub: &Hub, name: &NodeName, error: &DialError) {
     }
     // Warn only if the reason repeats: a starting node may try an old address before it has found
     // the new one.
-    let has_lasted = unlinked::note(node.as_str(), name.as_str(), reason.clone());
+    let has_lasted = unlinked::record(node.as_str(), name.as_str(), reason.clone());
     if has_lasted
         && reason.why.is_mistake()
         && let Some(n) = hub.refusals.pass(&format!("{name} {reason}"))

@@ -17,7 +17,7 @@ pub(super) struct Seen(Mutex<HashMap<String, SocketAddr>>);
 
 impl Seen {
     /// Records that the peer that advertises `addr` was reached at `at`, or is known to be there.
-    pub(super) fn note(&self, addr: &str, at: SocketAddr) {
+    pub(super) fn record(&self, addr: &str, at: SocketAddr) {
         let mut seen = lock(&self.0);
         if seen.len() >= PEERS_MAX && !seen.contains_key(addr) {
             seen.clear();
@@ -28,12 +28,12 @@ impl Seen {
     /// Records the IP address from which the peer that advertises `addr` has connected. It usually
     /// listens there on its advertised port. `own` is the address at which it reached us. Two nodes
     /// of one machine can advertise the same port, so a result equal to `own` is ignored.
-    pub(super) fn note_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
+    pub(super) fn record_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
         let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
         let at = port.map(|port| SocketAddr::new(from.to_canonical(), port));
         let own = own.map(|own| SocketAddr::new(own.ip().to_canonical(), own.port()));
         if let Some(at) = at.filter(|at| Some(*at) != own) {
-            self.note(addr, at);
+            self.record(addr, at);
         }
     }
 
@@ -63,11 +63,11 @@ mod tests {
             "::ffff:10.0.0.3".parse().unwrap(),
             "10.0.0.3:21500".parse().ok(),
         );
-        seen.note_from("web-3:21500", from, own);
+        seen.record_from("web-3:21500", from, own);
         assert_eq!(seen.at("web-3:21500"), None, "it is our own");
-        seen.note_from("web-3:21500", from, "10.0.0.1:21500".parse().ok());
+        seen.record_from("web-3:21500", from, "10.0.0.1:21500".parse().ok());
         assert_eq!(seen.at("web-3:21500"), "10.0.0.3:21500".parse().ok());
-        seen.note("web-3:21500", "10.0.0.4:31500".parse().unwrap());
+        seen.record("web-3:21500", "10.0.0.4:31500".parse().unwrap());
         assert_eq!(seen.at("web-3:21500"), "10.0.0.4:31500".parse().ok());
         assert_eq!(seen.at("web-4:21500"), None);
         seen.forget("web-3:21500", "10.0.0.9:1".parse().ok());
@@ -80,7 +80,7 @@ mod tests {
     fn there_are_never_more_than_some() {
         let seen = Seen::default();
         for port in 0..2 * PEERS_MAX as u16 {
-            seen.note_from(&format!("h:{port}"), "10.0.0.1".parse().unwrap(), None);
+            seen.record_from(&format!("h:{port}"), "10.0.0.1".parse().unwrap(), None);
         }
         assert!(lock(&seen.0).len() <= PEERS_MAX);
     }

@@ -7,7 +7,7 @@ use crate::actors::writer::log_damage;
 use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed, store_of_old_name};
 use crate::error::StartError;
 use crate::log::warn;
-use crate::protocol::disks::Folder;
+use crate::protocol::disks::StoreInfo;
 use crate::protocol::types::NodeName;
 
 /// The builder's disk options.
@@ -16,7 +16,7 @@ pub(super) struct Disk {
     pub(super) is_on: bool,
     pub(super) limit: Limit,
     /// For tests: whether the end of the node discards everything that was not fsynced.
-    pub(super) plays_power_cuts: bool,
+    pub(super) simulates_power_losses: bool,
 }
 
 /// What the node does with the records that it finds.
@@ -35,7 +35,7 @@ impl Default for Disk {
         Self {
             is_on: false,
             limit: Limit::DEFAULT,
-            plays_power_cuts: false,
+            simulates_power_losses: false,
         }
     }
 }
@@ -48,7 +48,7 @@ impl Disk {
         data: &Path,
         node: &NodeName,
         purpose: Purpose,
-    ) -> Result<Option<(Store, Folder)>, StartError> {
+    ) -> Result<Option<(Store, StoreInfo)>, StartError> {
         if !self.is_on {
             return Ok(None);
         }
@@ -68,8 +68,8 @@ impl Disk {
             Purpose::Member | Purpose::Anew => Place::take(data, node),
         };
         let mut store = Store::new(place.map_err(refused)?, self.limit);
-        if self.plays_power_cuts {
-            store.play_power_cuts();
+        if self.simulates_power_losses {
+            store.simulate_power_losses();
         }
         let mut contents = store.open().map_err(refused)?;
         if purpose == Purpose::Solo
@@ -86,14 +86,14 @@ impl Disk {
             set_aside(&mut store, node)?;
             contents = Contents::default();
         }
-        if purpose == Purpose::Solo && contents.found.note.members().count() > 1 {
+        if purpose == Purpose::Solo && contents.found.manifest.members().count() > 1 {
             return Err(StartError::Other(format!(
                 "{} belongs to a cluster, and has only some of its actors; start this node without 'solo', or give it another name",
                 store.place().dir().display()
             )));
         }
-        let folder = Folder::new(store.place().id(), contents.found);
-        Ok(Some((store, folder)))
+        let store_info = StoreInfo::new(store.place().id(), contents.found);
+        Ok(Some((store, store_info)))
     }
 }
 

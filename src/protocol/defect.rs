@@ -189,14 +189,14 @@ defects! {
     AllLeaveAtOnce,
 
     /// A cold start restores from the first stores that are present.
-    FirstFoldersGoOn,
+    FirstStoresRestore,
     /// A cold start does not wait for a member of the latest view if the others have copies of all
     /// its actors.
     LatestUnawaited,
     /// Lost stores are counted from the latest view, not from the last view that was on all disks.
     LossFromLatest,
     /// A store's records are restored although it was not purged at the latest GC epoch.
-    StaleFolderCounts,
+    StaleStoreCounts,
     /// An old copy of a store counts as the store itself.
     OldCopyUnseen,
     /// A store whose disk refused its last checkpoint still vouches that its view is the latest.
@@ -210,7 +210,7 @@ defects! {
     /// A tombstone is dropped while a disk may have an older copy.
     BlankBeforeDisks,
     /// A durable reply waits only for the disk of the client's node.
-    SureOnOne,
+    DurableOnOne,
     /// After a cold start, a cluster serves before the disks have recorded the new view.
     AnswersFirst,
     /// Survivors without a majority continue without the stores of the others.
@@ -223,7 +223,7 @@ defects! {
     /// views.
     FirstRankingOnly,
     /// Tombstones are dropped during an outage.
-    HorizonMovesInOutage,
+    GcDuringOutage,
     /// An outage is given up after a minute.
     TimeGivesUp,
     /// A node that joins deletes its store before the new one is durable.
@@ -231,7 +231,7 @@ defects! {
     /// A cold start after a loss leaves out the stores that could revive deleted actors.
     OutdatedLeftOut,
     /// In a full shutdown, a node begins its next drain phase without waiting for the others.
-    WavesAlone,
+    DrainsAlone,
     /// Votes do not wait until the lease promises to the evicted members have expired.
     NoWait,
     /// The members of a view get no fresh lease promise when it is installed.

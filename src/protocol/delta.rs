@@ -143,9 +143,10 @@ impl Pieces {
         if range.len() <= usual || new.len() <= usual {
             return self.new.extend_from_slice(new);
         }
-        let chunks = cut(&old[range.clone()]).map(|(at, chunk)| (xxh3_64(chunk), range.start + at));
+        let chunks =
+            split_chunks(&old[range.clone()]).map(|(at, chunk)| (xxh3_64(chunk), range.start + at));
         let known: BTreeMap<u64, usize> = chunks.collect();
-        for (_, chunk) in cut(new) {
+        for (_, chunk) in split_chunks(new) {
             let is_it = |at: &usize| old[*at..].starts_with(chunk);
             let next = self.next().filter(is_it);
             match next.or_else(|| known.get(&xxh3_64(chunk)).copied().filter(is_it)) {
@@ -199,7 +200,7 @@ impl Pieces {
 }
 
 /// Splits bytes into content-defined chunks, each with its offset.
-fn cut(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+fn split_chunks(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     let (least, usual, greatest) = CHUNK;
     let chunks = FastCDC::new(bytes, least, usual, greatest);
     chunks.map(|chunk| (chunk.offset, &bytes[chunk.offset..][..chunk.length]))

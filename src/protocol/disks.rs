@@ -9,7 +9,7 @@
 //!
 //! No reply waits for a disk, unless the call is durable. No disk is read while the cluster serves.
 //! When too few copies are left in memory, the members recover from their stores:
-//! `members/restore.rs` decides when, from the recovery plan ([`Roll`]).
+//! `members/restore.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
 //! [`Disks`] owns the rules, and calls them in order. It is driven by the membership, or by the
 //! driver of a solo node.
@@ -44,19 +44,19 @@ use super::defect::{Defect, Planted};
 use super::outage::Loss;
 use super::types::{Epoch, Millis, NodeId};
 use super::view::View;
-use cuts::Cuts;
+use cuts::Checkpoints;
 use rounds::Rounds;
-use settling::Settling;
+use settling::Gc;
 use stop::Stop;
-use sure::Sure;
+use sure::DurableWait;
 
 pub use cuts::GIVEN_UP_AFTER;
-pub use interface::{Cut, Effect, Ending, Input, Standing, Written};
-pub use note::{Folder, Found, Note, Seat};
+pub use interface::{Checkpoint, Effect, Ending, Input, Standing, Written};
+pub use note::{Found, Manifest, MemberEntry, StoreInfo};
 pub use progress::Progress;
-pub use rewrite::Rewrite;
-pub use roll::{Absence, Roll};
-pub use waves::{CHAIN_MAX, Step, Waves};
+pub use rewrite::Compaction;
+pub use roll::{Absence, RecoveryPlan};
+pub use waves::{CHAIN_MAX, DrainPhases, Step};
 
 /// The tick interval: the longest time between two calls of [`Disks::drive`] on a node with a
 /// store.
@@ -67,10 +67,10 @@ pub const PACE: Millis = Millis(200);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Disks {
     /// None if this node has no store.
-    cuts: Option<Cuts>,
+    checkpoints: Option<Checkpoints>,
     rounds: Rounds,
-    settling: Settling,
-    sure: Sure,
+    gc: Gc,
+    durable: DurableWait,
     stop: Stop,
     /// Whether the last installed view waits for stores.
     waited: bool,
@@ -81,12 +81,12 @@ pub struct Disks {
 
 impl Disks {
     /// The state of a node that is in no cluster yet.
-    pub fn new(folder: Option<Folder>, planted: Planted) -> Self {
+    pub fn new(store: Option<StoreInfo>, planted: Planted) -> Self {
         Self {
-            cuts: folder.map(Cuts::new),
+            checkpoints: store.map(Checkpoints::new),
             rounds: Rounds::default(),
-            settling: Settling::default(),
-            sure: Sure::default(),
+            gc: Gc::default(),
+            durable: DurableWait::default(),
             stop: Stop::default(),
             waited: false,
             unknown: None,
@@ -100,62 +100,70 @@ impl Disks {
         let waited = std::mem::replace(&mut self.waited, view.waits());
         let restored = view.restored().filter(|_| waited && !view.waits());
         self.rounds.install(me, view);
-        self.settling = Settling::default();
-        self.sure.install();
+        self.gc = Gc::default();
+        self.durable.install();
         if let Some(restored) = restored {
             self.unknown = Some(restored.epoch).filter(|_| !self.planted.has(Defect::AnswersFirst));
         }
-        let Some(cuts) = &mut self.cuts else { return };
-        cuts.set_life(me);
+        let Some(checkpoints) = &mut self.checkpoints else {
+            return;
+        };
+        checkpoints.set_life(me);
         match restored {
-            _ if view.waits() && !waited => cuts.wait(now),
+            _ if view.waits() && !waited => checkpoints.wait(now),
             _ if view.waits() => {}
-            Some(restored) => cuts.restore(now, me, view, restored, out),
-            None => cuts.enter(now, view, self.planted, out),
+            Some(restored) => checkpoints.restore(now, me, view, restored, out),
+            None => checkpoints.enter(now, view, self.planted, out),
         }
     }
 
     /// Records that the barrier of the installed view is complete: all copies are in place, in
     /// memory.
     pub fn on_synced(&mut self) {
-        self.settling.on_synced(self.cuts.as_mut());
+        self.gc.on_synced(self.checkpoints.as_mut());
     }
 
     /// Records that this process was paused for that long.
     pub fn on_pause(&mut self, pause: Millis) {
-        self.cuts.iter_mut().for_each(|cuts| cuts.on_pause(pause));
+        self.checkpoints
+            .iter_mut()
+            .for_each(|checkpoints| checkpoints.on_pause(pause));
     }
 
     /// Handles the progress that a member has sent in a ping of the installed view.
     pub fn hear(&mut self, now: Millis, from: &NodeId, progress: Progress) {
         if self.rounds.hear(now, from, progress)
-            && let Some(cuts) = &mut self.cuts
+            && let Some(checkpoints) = &mut self.checkpoints
         {
-            cuts.note_mut().hear(from, &progress);
+            checkpoints.manifest_mut().hear(from, &progress);
         }
     }
 
     /// Records these possible losses in later manifests, if this incarnation is writing
     /// checkpoints.
-    pub fn note_losses(&mut self, losses: &[Loss]) {
-        if let Some(cuts) = self.cuts.as_mut().filter(|it| it.is_attached()) {
-            losses.clone_into(&mut cuts.note_mut().losses);
+    pub fn record_losses(&mut self, losses: &[Loss]) {
+        if let Some(checkpoints) = self.checkpoints.as_mut().filter(|it| it.is_attached()) {
+            losses.clone_into(&mut checkpoints.manifest_mut().losses);
         }
     }
 
     /// Handles an input from the driver.
     pub fn handle(&mut self, now: Millis, input: Input) {
-        match (input, &mut self.cuts) {
-            (Input::Read(found), Some(cuts)) => cuts.on_read(found),
-            (Input::Written(written), Some(cuts)) => {
-                let cut = cuts.on_written(written.note, written.has_records);
+        match (input, &mut self.checkpoints) {
+            (Input::Read(found), Some(checkpoints)) => checkpoints.on_read(found),
+            (Input::Written(written), Some(checkpoints)) => {
+                let checkpoint = checkpoints.on_written(written.manifest, written.has_records);
                 self.rounds.on_written();
-                self.settling
-                    .on_written(cut, written.holds_removals, cuts, &mut self.rounds);
+                self.gc.on_written(
+                    checkpoint,
+                    written.holds_removals,
+                    checkpoints,
+                    &mut self.rounds,
+                );
             }
-            (Input::NotWritten, Some(cuts)) => cuts.on_not_written(),
+            (Input::NotWritten, Some(checkpoints)) => checkpoints.on_not_written(),
             (Input::Read(_) | Input::Written(_) | Input::NotWritten, None) => {}
-            (Input::Sure { since }, _) => self.sure.begin(since),
+            (Input::Durable { since }, _) => self.durable.begin(since),
             (Input::Stopping, _) => self.stop.begin(now),
             (Input::Quiet, _) => self.stop.on_quiet(),
             (Input::StopAll, _) => self.stop.order(),
@@ -166,19 +174,28 @@ impl Disks {
     /// progress at once.
     pub fn drive(&mut self, now: Millis, view: &View, out: &mut Vec<Effect>) -> Vec<NodeId> {
         let (rounds, planted) = (&mut self.rounds, self.planted);
-        if let Some(cuts) = &mut self.cuts {
-            cuts.look_at_clock(now, out);
-            self.settling.drive(view, cuts, rounds, planted, out);
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.look_at_clock(now, out);
+            self.gc.drive(view, checkpoints, rounds, planted, out);
         }
-        let is_synced = self.settling.is_synced();
-        self.sure
-            .drive(view, is_synced, self.cuts.as_mut(), rounds, planted, out);
-        if let Some(cuts) = &mut self.cuts
-            && cuts.order(now, rounds.is_hurried(), out)
+        let is_synced = self.gc.is_synced();
+        self.durable.drive(
+            view,
+            is_synced,
+            self.checkpoints.as_mut(),
+            rounds,
+            planted,
+            out,
+        );
+        if let Some(checkpoints) = &mut self.checkpoints
+            && checkpoints.order(now, rounds.is_hurried(), out)
         {
             rounds.on_ordered();
         }
-        let is_given_up = self.cuts.as_ref().is_some_and(Cuts::is_given_up);
+        let is_given_up = self
+            .checkpoints
+            .as_ref()
+            .is_some_and(Checkpoints::is_given_up);
         self.stop
             .drive(now, view, is_given_up, rounds, planted, out);
         if self
@@ -200,24 +217,26 @@ impl Disks {
     /// Expedites a checkpoint that covers everything now in memory. Returns its number, or None if
     /// the disk takes no checkpoints.
     pub fn flush(&mut self) -> Option<u64> {
-        let cuts = self.cuts.as_mut().filter(|_| !self.waited)?;
-        (cuts.is_attached() && !cuts.is_given_up()).then(|| cuts.hurry())
+        let checkpoints = self.checkpoints.as_mut().filter(|_| !self.waited)?;
+        (checkpoints.is_attached() && !checkpoints.is_given_up()).then(|| checkpoints.hurry())
     }
 
     /// Whether the checkpoint of that number is durable.
-    pub fn has_written(&self, cut: u64) -> bool {
-        self.cuts.as_ref().is_some_and(|cuts| cuts.has_written(cut))
+    pub fn has_written(&self, checkpoint: u64) -> bool {
+        self.checkpoints
+            .as_ref()
+            .is_some_and(|checkpoints| checkpoints.has_written(checkpoint))
     }
 
     /// Returns the state for this node's next incarnation, which keeps the store. The memory is
     /// gone, so nothing is written until the node is a member again.
     #[must_use]
     pub fn next_life(&mut self, out: &mut Vec<Effect>) -> Self {
-        self.sure.fail(out);
-        let mut cuts = self.cuts.take();
-        cuts.iter_mut().for_each(Cuts::detach);
+        self.durable.fail(out);
+        let mut checkpoints = self.checkpoints.take();
+        checkpoints.iter_mut().for_each(Checkpoints::detach);
         Self {
-            cuts,
+            checkpoints,
             stop: self.stop.clone(),
             ..Self::new(None, self.planted)
         }
@@ -231,8 +250,8 @@ impl Disks {
 // Queries for drivers and other rules.
 impl Disks {
     /// The summary of this node's store.
-    pub fn folder(&self) -> Option<&Folder> {
-        self.cuts.as_ref().map(Cuts::folder)
+    pub fn store(&self) -> Option<&StoreInfo> {
+        self.checkpoints.as_ref().map(Checkpoints::store)
     }
 
     /// Whether this node must not answer calls yet: the view waits for stores, or the disks have
@@ -288,28 +307,34 @@ impl Disks {
     }
 
     fn is_on(&self) -> bool {
-        self.cuts.is_some() || self.rounds.disks().next().is_some()
+        self.checkpoints.is_some() || self.rounds.disks().next().is_some()
     }
 
     /// Whether the condition holds for all disks of the view that are not given up.
     fn all(&self, now: Millis, is_far: impl Fn(&Progress) -> bool) -> bool {
-        let own = self.cuts.as_ref().map(|_| self.own_progress(now));
+        let own = self.checkpoints.as_ref().map(|_| self.own_progress(now));
         let mut all = self.rounds.disks().chain(&own);
         all.all(|it| it.is_given_up || is_far(it))
     }
 
     /// The progress of this node's disk, if this incarnation is writing checkpoints.
     fn attached_progress(&self, now: Millis) -> Option<Progress> {
-        let is_attached = self.cuts.as_ref().is_some_and(Cuts::is_attached);
+        let is_attached = self
+            .checkpoints
+            .as_ref()
+            .is_some_and(Checkpoints::is_attached);
         is_attached.then(|| self.own_progress(now))
     }
 
     fn own_progress(&self, now: Millis) -> Progress {
-        let of_disk = self.cuts.as_ref().map(|cuts| cuts.progress(now));
+        let of_disk = self
+            .checkpoints
+            .as_ref()
+            .map(|checkpoints| checkpoints.progress(now));
         Progress {
             is_stopping: self.stop.is_stopping(),
             stops_all: self.stop.is_ordered(),
-            wave: self.stop.wave(),
+            drain_phase: self.stop.drain_phase(),
             ..of_disk.unwrap_or_default()
         }
     }

@@ -75,7 +75,7 @@ pub use messages::{
 pub use proof::Proof;
 pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
-pub use slots::{CutEnd, Holdings, PREFETCHED, Records, SLOT_BYTES, Stock, Walk};
+pub use slots::{CheckpointEnd, Holdings, PREFETCHED, Records, RecoveredRecords, SLOT_BYTES, Walk};
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;
 pub(crate) use store::queue::Queue;

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_is_cut_off_is_an_error() {
+    fn a_truncated_list_is_an_error() {
         let bytes = written(&vec![300_u64, 300, 300]);
         for end in 0..bytes.len() {
             assert_eq!(read::<Vec<u64>>(&bytes[..end]), Err(Error::Malformed));

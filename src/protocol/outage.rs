@@ -14,7 +14,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::site::Site;
-use super::types::{Epoch, FolderId, NodeId};
+use super::types::{Epoch, NodeId, StoreId};
 
 /// The maximum number of open outages. For a further one, the whole cluster waits.
 pub(super) const OUTAGES_MAX: usize = 4;
@@ -54,7 +54,7 @@ pub struct Absent {
     /// The incarnation that has vanished.
     pub life: NodeId,
     /// Its store.
-    pub folder: Option<FolderId>,
+    pub store: Option<StoreId>,
     /// The store is up to date only if the change counter in its manifest is at least this.
     pub changes: u64,
     /// The store still has its records unless it was replaced after this epoch.

@@ -47,8 +47,10 @@ mod watchers;
 use std::convert::Infallible;
 
 use super::defect::Defect;
-use super::disks::Cut;
-use super::engine::{self, Answer, CutEnd, Engine, Msg, Ran, Records, Request, Stock, Walk};
+use super::disks::Checkpoint;
+use super::engine::{
+    self, Answer, CheckpointEnd, Engine, Msg, Ran, Records, RecoveredRecords, Request, Walk,
+};
 use super::types::{Epoch, Key, NodeId};
 use super::view::View;
 use casts::{Casts, Unbacked};
@@ -84,7 +86,7 @@ pub struct Shard {
     /// The peers that were sent our view, or asked for theirs, since the last tick.
     told: Vec<NodeId>,
     /// The records recovered from disk, for the next view.
-    stock: Option<Box<Stock>>,
+    recovered: Option<Box<RecoveredRecords>>,
 }
 
 impl Shard {
@@ -100,7 +102,7 @@ impl Shard {
             stateless: Stateless::default(),
             turn: None,
             told: Vec::new(),
-            stock: None,
+            recovered: None,
             me,
             settings,
         }
@@ -189,8 +191,8 @@ impl Shard {
             // supersedes the records on disk.
             Input::Install { view, .. } if view.waits() => {}
             Input::Install { view, left } => self.install(lease, view, left),
-            Input::Restore(stock) => self.stock = Some(stock),
-            Input::Purged(epoch) => self.engine.note_purged(epoch),
+            Input::Restore(recovered) => self.recovered = Some(recovered),
+            Input::Purged(epoch) => self.engine.record_purged(epoch),
             Input::Dissolve { me, view } => self.dissolve(me, view),
             Input::Calm(epoch) => {
                 self.turn = Some(epoch);
@@ -268,17 +270,18 @@ impl Shard {
     }
 
     /// Begins a checkpoint, unless it is meant for another incarnation of the node.
-    /// [`Engine::is_cutting`] reports whether it began.
-    pub fn begin_cut(&mut self, cut: &Cut, walk: Option<Walk>) {
-        if cut.life == self.me.incarnation {
-            let numbers = (cut.number, cut.released);
-            self.engine.begin_cut(numbers, walk, &cut.note.off_disk);
+    /// [`Engine::is_checkpointing`] reports whether it began.
+    pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<Walk>) {
+        if checkpoint.life == self.me.incarnation {
+            let numbers = (checkpoint.number, checkpoint.released);
+            self.engine
+                .begin_checkpoint(numbers, walk, &checkpoint.manifest.off_disk);
         }
     }
 
     /// Copies a few records of the checkpoint in progress. Returns its outcome once no records are
     /// left.
-    pub fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
+    pub fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
         self.engine.copy_next(to)
     }
 
@@ -325,7 +328,7 @@ impl Shard {
     ) {
         let is_change = ran.data().is_some();
         let is_direct_read = direct.is_some() && matches!(ran, Ran::Done { data: None, .. });
-        self.stateless.note(&key, &ran, &self.engine);
+        self.stateless.on_outcome(&key, &ran, &self.engine);
         let (engine, out) = (&mut self.engine, &mut self.out);
         match direct {
             Some(call) => engine.served(leased, (&key, gen_), call, ran, out),
@@ -382,10 +385,10 @@ impl Shard {
     fn install(&mut self, lease: Leased, view: View, left: Vec<NodeId>) {
         self.turn = None;
         self.out.exchange.clear();
-        self.engine.note_leavers(left);
+        self.engine.record_leavers(left);
         let leased = lease.is_in(&view);
-        match self.stock.take() {
-            Some(stock) => self.engine.restore(leased, view, *stock, &mut self.out),
+        match self.recovered.take() {
+            Some(recovered) => self.engine.restore(leased, view, *recovered, &mut self.out),
             None => self
                 .engine
                 .handle(leased, engine::Input::Install(view), &mut self.out),

@@ -222,7 +222,7 @@ pub struct Member {
     pub site: Option<Site>,
     /// The store to which it persists its records, if it has one.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub folder: Option<FolderId>,
+    pub store: Option<StoreId>,
     /// The actor types that it hosts, and that no member may write to disk.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub off_disk: Vec<Kind>,
@@ -248,7 +248,7 @@ impl Member {
             hosts: Hosts::ALL,
             terms: Terms::default(),
             site: None,
-            folder: None,
+            store: None,
             off_disk: Vec::new(),
             knows_outages: false,
             reports_load: false,
@@ -329,7 +329,7 @@ impl fmt::Display for ClusterId {
 
 /// Identifies a node's store. It is picked at random, and stays the same if the node is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct FolderId(pub u64);
+pub struct StoreId(pub u64);
 
 /// The sequence number of a view within its cluster. Only one view is decided for each epoch.
 #[derive(

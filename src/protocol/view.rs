@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::growing::{self, Later};
 use super::outage::{Absent, Loss, Outage, Ranking};
 use super::site::Site;
-use super::types::{ClusterId, Epoch, FolderId, Mark, Member, NodeId, NodeName, Terms};
+use super::types::{ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId, Terms};
 
 /// The most possible losses that are reported. Beyond that, the oldest is dropped.
 pub(crate) const LOSSES_MAX: usize = 16;
@@ -81,7 +81,7 @@ pub struct Restored {
     /// The change counter of each store. A node that arrives later and remembers a higher counter
     /// proves that the store was an old copy.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub changes: Vec<(FolderId, u64)>,
+    pub changes: Vec<(StoreId, u64)>,
 }
 
 impl View {
@@ -177,8 +177,8 @@ impl View {
 // Stores and cold start.
 impl View {
     /// Whether every member has a store.
-    pub fn has_folders(&self) -> bool {
-        self.members.iter().all(|member| member.folder.is_some())
+    pub fn has_stores(&self) -> bool {
+        self.members.iter().all(|member| member.store.is_some())
     }
 
     /// See [`Recovery::waits`].

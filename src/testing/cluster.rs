@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::config::{Config, Millis, PORTS, Timings};
 use crate::gen_server::BoxError;
 use crate::info::ViewInfo;
-use crate::net::Cuts;
+use crate::net::Partitions;
 use crate::node::{Node, NodeBuilder};
 use crate::protocol::members::Status;
 use crate::protocol::types::NodeName;
@@ -75,7 +75,7 @@ const END_MAX: Duration = Duration::from_secs(5);
 /// nothing behind when the cluster is dropped. They run in threads of their own, so a test that
 /// pauses tokio's clock cannot use them.
 pub struct Cluster {
-    cuts: Arc<Cuts>,
+    partitions: Arc<Partitions>,
     builder: Box<dyn Fn(Config) -> NodeBuilder + Send + Sync>,
     lives: Mutex<Vec<Life>>,
     /// The files of the nodes. The last field, so that they are removed last.
@@ -104,7 +104,7 @@ impl Cluster {
             format!("no directory for the files of the test's nodes: {e}; see TMPDIR")
         })?;
         let cluster = Self {
-            cuts: Arc::default(),
+            partitions: Arc::default(),
             builder: Box::new(builder),
             lives: Mutex::default(),
             files,
@@ -197,7 +197,7 @@ impl Cluster {
     pub async fn power_off(&self) {
         let processes: Vec<Process> = {
             let mut lives = lock(&self.lives);
-            lives.iter().for_each(|life| life.node.cut_power());
+            lives.iter().for_each(|life| life.node.lose_power());
             let processes = lives.iter_mut().filter_map(|life| life.process.take());
             processes.collect()
         };
@@ -238,12 +238,12 @@ impl Cluster {
         self.check(one);
         self.check(other);
         let addr = |node| self.files.addr(node).into();
-        self.cuts.set(addr(one), addr(other), true);
+        self.partitions.set(addr(one), addr(other), true);
     }
 
     /// Ends all partitions. Messages that were sent meanwhile arrive now.
     pub fn heal(&self) {
-        self.cuts.heal();
+        self.partitions.heal();
     }
 
     #[track_caller]
@@ -257,7 +257,7 @@ impl Cluster {
 
     fn begin(&self, node: usize) -> Begun {
         let place = self.files.config(node);
-        let builder = (self.builder)(place.clone()).in_test(&place, &self.cuts);
+        let builder = (self.builder)(place.clone()).in_test(&place, &self.partitions);
         Process::begin(builder)
     }
 

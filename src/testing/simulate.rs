@@ -158,7 +158,7 @@ impl Clients {
                 self.outcomes.borrow_mut().push(outcome);
             }
             self.calls
-                .sleep(Duration::from_millis(self.port.roll(1..200)))
+                .sleep(Duration::from_millis(self.port.random_in(1..200)))
                 .await;
         }
     }

@@ -126,7 +126,7 @@ impl Simulation {
             if let Err(reason) = world.run(job(async { test(sim).await }), self.steps_max) {
                 panic!("{}", world.report(&reason, is_single));
             }
-            if world.was_cut_short() {
+            if world.ended_early() {
                 eprintln!(
                     "seed {seed}: two nodes were lost with one call, so the rest of the test did not run"
                 );
@@ -197,7 +197,7 @@ impl Sim {
     #[track_caller]
     pub fn random(&self, range: Range<u64>) -> u64 {
         assert!(!range.is_empty(), "{range:?} has no number to choose");
-        self.port.roll(range)
+        self.port.random_in(range)
     }
 
     /// Stops injecting faults. Then waits until the cluster is quiescent: all nodes are back, no
@@ -217,7 +217,7 @@ impl Sim {
 
     /// Adds a line to the trace that a failure prints.
     pub fn note(&self, line: impl fmt::Display) {
-        self.port.order(Order::Note(line.to_string()));
+        self.port.order(Order::Trace(line.to_string()));
     }
 }
 

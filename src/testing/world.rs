@@ -119,7 +119,7 @@ impl World {
 
     /// Whether the run ended before its test because of a quarantined request, which is not the
     /// application's fault.
-    pub(super) fn was_cut_short(&self) -> bool {
+    pub(super) fn ended_early(&self) -> bool {
         matches!(self.driver.stop, Some(Stop::Condemned))
     }
 
@@ -248,7 +248,7 @@ impl World {
                     driver.faults.are_on = true;
                     driver.story.tell("the faults begin".to_owned());
                 }
-                Order::Note(text) => driver.story.tell(text),
+                Order::Trace(text) => driver.story.tell(text),
             }
         }
     }

@@ -19,7 +19,7 @@ pub(super) const TEXT_BYTES_MAX: usize = 1_024;
 const VALUE_BYTES_MAX: usize = 256;
 
 /// Marks the end of a truncated text.
-const CUT: char = '…';
+const ELLIPSIS: char = '…';
 
 /// The fields of one span. The subscriber keeps them with the span.
 pub(super) struct Fields {
@@ -99,7 +99,7 @@ impl Bounded {
     fn collect(bytes_max: usize, write: impl FnOnce(&mut Self) -> fmt::Result) -> String {
         let mut bounded = Self {
             text: String::new(),
-            room: Some(bytes_max - CUT.len_utf8()),
+            room: Some(bytes_max - ELLIPSIS.len_utf8()),
         };
         // If a value fails to format, keep what it has written so far.
         let _ = write(&mut bounded);
@@ -118,7 +118,7 @@ impl Write for Bounded {
         } else {
             let fitting = (0..=room).rev().find_map(|end| more.get(..end));
             self.text.push_str(fitting.unwrap_or_default());
-            self.text.push(CUT);
+            self.text.push(ELLIPSIS);
         }
         Ok(())
     }

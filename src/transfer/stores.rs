@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 use crate::call::Version;
 use crate::disk::{self, Entry};
-use crate::protocol::disks::{Note, Seat};
+use crate::protocol::disks::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_blank;
-use crate::protocol::types::{FolderId, Key, KeyRef, Kind, NodeId};
+use crate::protocol::types::{Key, KeyRef, Kind, NodeId, StoreId};
 
 use super::saved::Saved;
 
@@ -41,9 +41,9 @@ pub struct Store {
     pub written_ms: Option<u64>,
     /// Whether some entries cannot be read.
     pub is_damaged: bool,
-    note: Note,
+    manifest: Manifest,
     /// The id of the `NAME.disk` around it.
-    id: Option<FolderId>,
+    id: Option<StoreId>,
 }
 
 /// A copy of an actor, and where it is.
@@ -90,30 +90,31 @@ impl Merge {
 
     /// The stores that were not purged since the last tombstone GC. They may revive deleted actors.
     pub fn outdated(&self) -> impl Iterator<Item = &Store> {
-        let horizon = self.stores.iter().map(|it| it.note.horizon).max();
+        let gc_epoch = self.stores.iter().map(|it| it.manifest.gc_epoch).max();
         let stores = self.stores.iter();
-        stores.filter(move |it| it.records > 0 && Some(it.note.purged) < horizon)
+        stores.filter(move |it| it.records > 0 && Some(it.manifest.purged) < gc_epoch)
     }
 
     /// The names of the members that have no current, undamaged store here. This covers the latest
     /// members, and those that an outage waits for.
     pub fn absent(&self) -> BTreeSet<String> {
         let latest = self.latest();
-        let is_here = |seat: &&Seat| {
+        let is_here = |entry: &&MemberEntry| {
             self.stores.iter().any(|it| {
-                let is_current = it.note.epoch >= latest.base && it.note.changes >= seat.changes;
-                it.id == seat.folder && is_current && !it.is_damaged
+                let is_current =
+                    it.manifest.epoch >= latest.base && it.manifest.changes >= entry.changes;
+                it.id == entry.store && is_current && !it.is_damaged
             })
         };
-        let absent = self.members().filter(|seat| !is_here(seat));
-        let absent = absent.map(|seat| &seat.life);
+        let absent = self.members().filter(|entry| !is_here(entry));
+        let absent = absent.map(|entry| &entry.life);
         let absent = absent.chain(self.absent_in_outages());
         absent.map(|life| life.name.to_string()).collect()
     }
 
     /// Whether the backups cover the absent members.
     pub fn is_covered(&self) -> bool {
-        let members = BTreeSet::from_iter(self.members().map(|seat| &seat.life.name));
+        let members = BTreeSet::from_iter(self.members().map(|entry| &entry.life.name));
         let absent = self.absent().len();
         absent < members.len() && absent as u64 <= self.latest().backups
     }
@@ -123,7 +124,7 @@ impl Merge {
     /// # Errors
     /// The first error of `take`, or a store cannot be read as in the first pass.
     pub fn export(&self, mut take: impl FnMut(Saved) -> Result<(), String>) -> Result<(), String> {
-        let names = self.stores.iter().flat_map(|it| &it.note.types);
+        let names = self.stores.iter().flat_map(|it| &it.manifest.types);
         let types = names.map(|name| (Kind::of(name), name.as_str())).collect();
         let off_disk = &self.latest().off_disk;
         let mut left = self.newest.len();
@@ -160,7 +161,7 @@ impl Merge {
             records: own.len(),
             written_ms: contents.written_ms,
             is_damaged: contents.found.is_damaged,
-            note: contents.found.note,
+            manifest: contents.found.manifest,
             id: disk::id_of_store(&dir),
             dir,
         });
@@ -177,7 +178,7 @@ impl Merge {
     fn check_cluster(&self) -> Result<(), String> {
         let mut clusters = BTreeMap::<_, Vec<String>>::new();
         for store in &self.stores {
-            if let Some(mark) = store.note.mark() {
+            if let Some(mark) = store.manifest.mark() {
                 let dirs = clusters.entry(mark.cluster).or_default();
                 dirs.push(store.dir.display().to_string());
             }
@@ -193,9 +194,9 @@ impl Merge {
     }
 
     /// The manifest with the latest view.
-    fn latest(&self) -> &Note {
-        let notes = self.stores.iter().map(|it| &it.note);
-        let latest = notes.max_by_key(|note| (note.epoch, note.base));
+    fn latest(&self) -> &Manifest {
+        let manifests = self.stores.iter().map(|it| &it.manifest);
+        let latest = manifests.max_by_key(|manifest| (manifest.epoch, manifest.base));
         latest.expect("each path has a store, and there is a path")
     }
 
@@ -205,8 +206,8 @@ impl Merge {
             let is_here = move |absent: &&Absent| {
                 self.stores.iter().any(|it| {
                     let is_current =
-                        it.note.epoch >= outage.base && it.note.changes >= absent.changes;
-                    it.id == absent.folder && is_current && !it.is_damaged
+                        it.manifest.epoch >= outage.base && it.manifest.changes >= absent.changes;
+                    it.id == absent.store && is_current && !it.is_damaged
                 })
             };
             let absent = outage.absent.iter().filter(move |it| !is_here(it));
@@ -215,8 +216,8 @@ impl Merge {
     }
 
     /// The members with a disk in the latest view, and those before it whose records were not yet re-replicated.
-    fn members(&self) -> impl Iterator<Item = &Seat> {
-        self.latest().seats.iter().filter(|it| it.folder.is_some())
+    fn members(&self) -> impl Iterator<Item = &MemberEntry> {
+        self.latest().entries.iter().filter(|it| it.store.is_some())
     }
 }
 
@@ -249,7 +250,7 @@ fn read_copies(
                 (kind, name, Some((copy, data)))
             }
             Entry::Removal { kind, name } => (kind, name, None),
-            Entry::Note(_) => return,
+            Entry::Manifest(_) => return,
         };
         // A removal without a valid key is a checksum.
         if let Some(key) = KeyRef::read(kind, name) {

@@ -75,12 +75,12 @@ fn a_finished_frame_is_empty_and_keeps_a_little_room() {
 }
 
 #[test]
-fn a_truncated_frame_yields_what_came_before_the_cut_and_then_one_error() {
+fn a_truncated_frame_yields_its_complete_messages_and_then_one_error() {
     let mut frame = Frame::default();
     messages().iter().for_each(|msg| frame.push(msg));
     let bytes = frame.finish(CLUSTER, head());
-    for cut in 0..bytes.len() {
-        let Ok((.., read)) = read_frame(&bytes[..cut]) else {
+    for end in 0..bytes.len() {
+        let Ok((.., read)) = read_frame(&bytes[..end]) else {
             continue;
         };
         let read: Vec<_> = read.map(|read| read.map(whole)).collect();

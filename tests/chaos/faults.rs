@@ -29,9 +29,9 @@ pub(crate) enum Fault {
     /// A process is frozen until some time after its eviction.
     FreezeLong,
     /// A machine is unplugged briefly.
-    CutShort,
+    UnplugShort,
     /// A machine is unplugged until some time after its eviction.
-    CutLong,
+    UnplugLong,
     /// A partial partition: two machines cannot reach each other, but all others reach both.
     Between,
     /// An asymmetric partition: packets between two machines are lost in one direction.
@@ -70,8 +70,8 @@ impl Fault {
         Self::Restart,
         Self::FreezeShort,
         Self::FreezeLong,
-        Self::CutShort,
-        Self::CutLong,
+        Self::UnplugShort,
+        Self::UnplugLong,
         Self::Between,
         Self::OneWay,
         Self::Mute,
@@ -98,13 +98,15 @@ impl Fault {
             Self::Spreading => nodes.min(4) - 2,
             Self::KillTwo | Self::FreezeAndKill => 2,
             Self::Split => (nodes - 1) / 2,
-            Self::FreezeShort | Self::CutShort | Self::Leave | Self::Rolling | Self::KillActors => {
-                0
-            }
+            Self::FreezeShort
+            | Self::UnplugShort
+            | Self::Leave
+            | Self::Rolling
+            | Self::KillActors => 0,
             Self::Kill
             | Self::Restart
             | Self::FreezeLong
-            | Self::CutLong
+            | Self::UnplugLong
             | Self::Between
             | Self::OneWay
             | Self::Mute
@@ -124,7 +126,7 @@ impl Fault {
         let rest = sorted(rest);
         let others = sorted(&names[2..]);
         let half = (names.len() - 1) / 2;
-        fleet.note(format!("fault {self:?}: {one}, {two}"));
+        fleet.record_event(format!("fault {self:?}: {one}, {two}"));
         match self {
             Self::Kill => {
                 fleet.kill(one);
@@ -145,11 +147,11 @@ impl Fault {
                 fleet.wait_members(&rest)?;
                 pause(dice, (0, 3_000));
             }
-            Self::CutShort => {
+            Self::UnplugShort => {
                 fleet.unplug(one);
                 pause(dice, SHORT_MS);
             }
-            Self::CutLong => {
+            Self::UnplugLong => {
                 fleet.unplug(one);
                 fleet.wait_members(&rest)?;
                 pause(dice, (0, 3_000));
@@ -178,7 +180,7 @@ impl Fault {
             }
             Self::Split => {
                 let (few, many) = names.split_at(half);
-                fleet.note(format!("{few:?} / {many:?}"));
+                fleet.record_event(format!("{few:?} / {many:?}"));
                 fleet.split(&[few.to_vec(), many.to_vec()]);
                 fleet.wait_members(&sorted(many))?;
                 pause(dice, (0, 2_000));
@@ -186,7 +188,7 @@ impl Fault {
             Self::Shatter => {
                 let groups: Vec<Vec<String>> =
                     names.chunks(names.len() / 2).map(<[_]>::to_vec).collect();
-                fleet.note(format!("{groups:?}"));
+                fleet.record_event(format!("{groups:?}"));
                 fleet.split(&groups);
                 pause(dice, LONG_MS);
             }
@@ -237,7 +239,7 @@ impl Fault {
             }
         }
         fleet.heal();
-        fleet.note("all is repaired");
+        fleet.record_event("all is repaired");
         fleet.wait_serving()
     }
 }

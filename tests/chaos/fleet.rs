@@ -98,7 +98,7 @@ impl Fleet {
     }
 
     /// Records an event.
-    pub(crate) fn note(&self, what: impl Into<String>) {
+    pub(crate) fn record_event(&self, what: impl Into<String>) {
         let what = what.into();
         if std::env::var_os("CHAOS_TALK").is_some() {
             eprintln!("{:>8.3} s  {what}", self.now().as_secs_f64());
@@ -225,14 +225,14 @@ impl Fleet {
     /// Unplugs a machine from the network.
     pub(crate) fn unplug(&self, name: &str) {
         if lock(&self.unplugged).insert(name.to_owned()) {
-            self.machines.cut(name);
+            self.machines.unplug(name);
         }
     }
 
     /// Blocks one direction between two machines.
     pub(crate) fn silence(&self, from: &str, to: &str) {
         if lock(&self.broken).insert((from.to_owned(), to.to_owned())) {
-            self.machines.cut_from(from, to);
+            self.machines.partition_from(from, to);
         }
     }
 

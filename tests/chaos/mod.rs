@@ -184,7 +184,7 @@ mod planted {
         setup.faults = vec![
             Fault::Spreading,
             Fault::Deaf,
-            Fault::CutLong,
+            Fault::UnplugLong,
             Fault::Kill,
             Fault::FreezeShort,
             Fault::Shatter,
@@ -196,7 +196,7 @@ mod planted {
 
     #[test]
     fn answers_before_the_backup_are_found() {
-        is_found("ReplyBeforeAck", 3, &[Fault::CutLong]);
+        is_found("ReplyBeforeAck", 3, &[Fault::UnplugLong]);
     }
 
     #[test]
@@ -206,7 +206,7 @@ mod planted {
 
     #[test]
     fn a_sync_that_waits_for_no_copy_is_found() {
-        is_found("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::CutLong]);
+        is_found("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::UnplugLong]);
     }
 
     #[test]

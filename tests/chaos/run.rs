@@ -77,10 +77,10 @@ impl Setup {
                 // them.
                 let _ending = Ending(clients, stop);
                 for client in 0..self.clients {
-                    let dice = Dice::new(dice.roll());
+                    let dice = Dice::new(dice.next_u64());
                     scope.spawn(move || clients.run(client, dice));
                 }
-                let dice_of_witness = Dice::new(dice.roll());
+                let dice_of_witness = Dice::new(dice.next_u64());
                 scope.spawn(move || witness.watch(fleet, clients, dice_of_witness, stop));
                 let failed = self.disturb(fleet, clients, &mut dice, &mut losses);
                 findings.extend(failed.err());

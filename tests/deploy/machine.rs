@@ -145,7 +145,7 @@ impl Machines {
     pub(super) fn lose(&self, name: &str) {
         let machine = self.take(name);
         let cable = machine.cable.to_string();
-        self.network.cut(&cable);
+        self.network.unplug(&cable);
         drop(machine);
         // Reconnect the cable for the next machine.
         self.network.heal(&cable);

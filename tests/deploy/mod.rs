@@ -185,7 +185,7 @@ fn pods_have_their_players_after_a_stop_of_all() {
 /// The rolling update that the compose file shows leaves five stores in the volume, and the
 /// members' stores are not the first three.
 #[test]
-fn after_an_update_without_a_pause_containers_find_the_folders_of_the_members() {
+fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
     let containers = match containers::Containers::new() {
         Ok(containers) => containers,
         Err(reason) => return skipped("containers, which need root", &reason),
@@ -239,7 +239,7 @@ fn containers_behind_one_name_go_through_a_year_without_a_loss() {
 }
 
 #[test]
-fn when_most_containers_vanish_at_once_their_successors_go_on_from_their_folders() {
+fn when_most_containers_vanish_at_once_their_successors_recover_from_their_stores() {
     let containers = match containers::Containers::new() {
         Ok(containers) => containers,
         Err(reason) => return skipped("containers, which need root", &reason),

@@ -95,13 +95,13 @@ fn player(node: &Node, number: u64) -> Server<Player> {
     server(node, &format!("player{number}"))
 }
 
-fn folders() -> PathBuf {
+fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/folders")
 }
 
 /// The recorded sets of that kind, one for each format.
 fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
-    let formats = fs::read_dir(folders())?.flatten();
+    let formats = fs::read_dir(fixtures_dir())?.flatten();
     let sets: Vec<PathBuf> = formats.map(|format| format.path().join(kind)).collect();
     assert!(!sets.is_empty());
     Ok(sets)
@@ -166,7 +166,7 @@ async fn check(node: &Node) -> Res {
 }
 
 #[tokio::test]
-async fn the_recorded_folders_of_a_cluster_open_in_each_format() -> Res {
+async fn the_recorded_stores_of_a_cluster_open_in_each_format() -> Res {
     for set in recorded("cluster")? {
         let cluster = Cluster::start(3, move |config| {
             bring(&set, &config);
@@ -184,7 +184,7 @@ async fn the_recorded_folders_of_a_cluster_open_in_each_format() -> Res {
 }
 
 #[tokio::test]
-async fn the_recorded_folder_of_a_solo_node_opens_in_each_format() -> Res {
+async fn the_recorded_store_of_a_solo_node_opens_in_each_format() -> Res {
     for set in recorded("solo")? {
         let data = tempdir()?;
         copy(&set, data.path())?;
@@ -204,7 +204,7 @@ async fn the_format_of_this_release_is_recorded() -> Res {
     player(&node, 0).sure().call(Call::Show).await?;
     node.leave().await?;
     let format = format_of(data.path())?;
-    let is_there = folders().join(&format).exists();
+    let is_there = fixtures_dir().join(&format).exists();
     assert!(
         is_there,
         "record format {format}: see the head of this file"
@@ -242,7 +242,7 @@ async fn record() -> Res {
     assert!(SystemTime::now() < due, "the timer has fired; record again");
     tear(&data.join("node0.disk"))?;
 
-    let set = folders().join(format_of(&data)?);
+    let set = fixtures_dir().join(format_of(&data)?);
     assert!(!set.exists(), "a recorded format never changes");
     copy(alone.path(), &set.join("solo"))?;
     copy(&data, &set.join("cluster"))
@@ -280,10 +280,10 @@ async fn stop_all(cluster: &Cluster) -> Res {
 }
 
 /// Truncates the last frame, which is empty and marks the clean close.
-fn tear(folder: &Path) -> Res {
+fn tear(store_dir: &Path) -> Res {
     // This file declares the frame durable, which would turn the truncation into damage.
-    fs::remove_file(folder.join("records/newest"))?;
-    let last = records_in(folder).pop().ok_or("no records")?;
+    fs::remove_file(store_dir.join("records/newest"))?;
+    let last = records_in(store_dir).pop().ok_or("no records")?;
     let file = OpenOptions::new().write(true).open(last)?;
     Ok(file.set_len(file.metadata()?.len() - 10)?)
 }

@@ -13,8 +13,8 @@ use statekeeper::{
 };
 
 use super::{
-    Counter, Res, add, add_to_all, cut_power_and_start, flush, records_in, server, three_with_data,
-    until, with_disk,
+    Counter, Res, add, add_to_all, flush, power_cycle, records_in, server, three_with_data, until,
+    with_disk,
 };
 use crate::support::PATIENCE;
 
@@ -65,8 +65,8 @@ async fn get(node: &Node, key: &str) -> Result<Bytes, CallError> {
     server::<Shelf>(node, key).call(Call::Get).await
 }
 
-fn bytes_in(folder: &Path) -> u64 {
-    let files = records_in(folder).into_iter();
+fn bytes_in(store_dir: &Path) -> u64 {
+    let files = records_in(store_dir).into_iter();
     files.flat_map(std::fs::metadata).map(|it| it.len()).sum()
 }
 
@@ -82,7 +82,7 @@ async fn the_largest_state_comes_back_with_its_last_small_change() -> Res {
     let second = Bytes::from(second);
     put(&node, "large", &second).await?;
     flush(&node).await?;
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     assert!(get(&cluster.node(1), "large").await? == second);
     Ok(())
 }
@@ -107,7 +107,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
             assert!(bytes <= LIMIT, "{bytes} bytes in round {round}");
         }
     }
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     for key in 0..SHELVES {
         let held = get(&cluster.node(1), &key.to_string()).await?;
         assert!(held == noise(ROUNDS - 1 + key, LEN), "shelf {key}");
@@ -129,8 +129,8 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_heal_it() 
     let trouble = node.disks().into_iter().find_map(|disk| disk.trouble);
     assert!(trouble.is_some_and(|text| text.contains("limit")));
     add_to_all::<Counter>(&node, 1, 1).await?;
-    let sure = add(&node.server::<Counter>("0").sure(), 1).await;
-    assert_eq!(sure, Err(CallError::Suspended(node.view().members)));
+    let durable = add(&node.server::<Counter>("0").sure(), 1).await;
+    assert_eq!(durable, Err(CallError::Suspended(node.view().members)));
     let stop = node.stop_all().await;
     assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));
 
@@ -143,7 +143,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_heal_it() 
     let node = cluster.node(0);
     node.wait_safe(PATIENCE).await?;
     flush(&node).await?;
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(1), 0, 1).await
 }
 

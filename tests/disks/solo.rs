@@ -56,7 +56,7 @@ async fn a_solo_node_that_leaves_loses_nothing() -> Res {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_solo_node_answers_nothing_after_its_last_cut() -> Res {
+async fn a_solo_node_answers_nothing_after_its_final_checkpoint() -> Res {
     let data = tempdir()?;
     let node = start("solo", data.path()).await?;
     let busy = |key: u64| {
@@ -82,11 +82,11 @@ async fn a_solo_node_answers_nothing_after_its_last_cut() -> Res {
 }
 
 #[test]
-fn a_solo_node_that_is_killed_keeps_its_sure_answers() -> Res {
+fn a_solo_node_that_is_killed_keeps_its_durable_replies() -> Res {
     const ANSWERED: &str = "all is answered";
     if let Some(name) = own::name() {
         own::run(async {
-            let node = with_disk(Config::new(name)).solo().play_power_cuts();
+            let node = with_disk(Config::new(name)).solo().simulate_power_losses();
             let node = node.start().await.expect("the node starts");
             let added = add_to_all::<Counter>(&node, 1, 1).await;
             added.and(flush(&node).await).expect("the node answers");
@@ -103,12 +103,12 @@ fn a_solo_node_that_is_killed_keeps_its_sure_answers() -> Res {
 }
 
 #[tokio::test]
-async fn a_solo_node_without_a_disk_has_no_files_and_no_sure_answers() -> Res {
+async fn a_solo_node_without_a_disk_has_no_files_and_no_durable_replies() -> Res {
     let data = tempdir()?;
     let node = Node::builder(config("solo", data.path())).register(Counter);
     let node = node.solo().start().await?;
-    let sure = add(&server::<Counter>(&node, "0").sure(), 1).await;
-    assert!(matches!(sure, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
+    let durable = add(&server::<Counter>(&node, "0").sure(), 1).await;
+    assert!(matches!(durable, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     node.leave().await?;
     assert_eq!(fs::read_dir(data.path())?.count(), 0);
@@ -158,7 +158,7 @@ async fn a_solo_node_refuses_damaged_records_and_leaves_them_as_they_are() -> Re
 }
 
 #[tokio::test]
-async fn a_solo_node_refuses_the_folder_of_a_member() -> Res {
+async fn a_solo_node_refuses_the_store_of_a_member() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
     flush(&cluster.node(0)).await?;
@@ -170,7 +170,7 @@ async fn a_solo_node_refuses_the_folder_of_a_member() -> Res {
 }
 
 #[tokio::test]
-async fn the_folder_of_a_solo_node_can_found_a_cluster() -> Res {
+async fn the_store_of_a_solo_node_can_bootstrap_a_cluster() -> Res {
     let solo = tempdir()?;
     run("node1", solo.path(), 1).await?;
     let cluster = Cluster::start(3, move |config| {

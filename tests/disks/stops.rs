@@ -7,8 +7,8 @@ use statekeeper::testing::Cluster;
 use statekeeper::{DiskError, Node, Stopped};
 
 use super::{
-    Call, Counter, Res, add, add_to_all, cut_power_and_start, is_node, records_in, server,
-    three_with_data, until, with_disk,
+    Call, Counter, Res, add, add_to_all, is_node, power_cycle, records_in, server, three_with_data,
+    until, with_disk,
 };
 use crate::support::PATIENCE;
 
@@ -26,7 +26,7 @@ async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
 }
 
 #[tokio::test]
-async fn folders_that_are_removed_while_their_nodes_run_are_written_again() -> Res {
+async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     let removed = ["", "/records", "/records/0000000001.records"];
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
@@ -104,11 +104,11 @@ async fn a_node_that_leaves_for_good_sets_its_records_aside() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
     cluster.node(2).wait_safe(PATIENCE).await?;
-    let folder = data.join("node2.disk");
-    assert!(!records_in(&folder).is_empty());
+    let store_dir = data.join("node2.disk");
+    assert!(!records_in(&store_dir).is_empty());
     cluster.node(2).leave_for_good().await?;
-    assert!(!folder.join("records").exists());
-    assert!(!records_in(&folder.join("aside-1")).is_empty());
+    assert!(!store_dir.join("records").exists());
+    assert!(!records_in(&store_dir.join("aside-1")).is_empty());
     add_to_all::<Counter>(&cluster.node(0), 0, 1).await
 }
 
@@ -120,7 +120,7 @@ async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
         cluster.restart(node).await?;
         cluster.node(node).wait_safe(PATIENCE).await?;
     }
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(0), 0, 3).await
 }
 
@@ -161,7 +161,7 @@ async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
 }
 
 #[tokio::test]
-async fn after_wait_safe_a_power_cut_takes_no_earlier_change() -> Res {
+async fn after_wait_safe_a_power_loss_takes_no_earlier_change() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     for total in 1..=3 {
         cluster.node(0).wait_safe(PATIENCE).await?;

@@ -7,36 +7,35 @@ use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, Outcome};
 
 use super::{
-    Account, Counter, Res, SERVERS, add, add_to_all, cut_power_and_start, is_node, server,
-    with_disk,
+    Account, Counter, Res, SERVERS, add, add_to_all, is_node, power_cycle, server, with_disk,
 };
 
 #[tokio::test]
-async fn a_sure_call_and_a_sure_deletion_survive_a_power_cut_at_once() -> Res {
+async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let counter = |node| server::<Counter>(&cluster.node(node), "visits");
     for node in 0..3 {
         assert_eq!(add(&counter(node).sure(), 1).await?, node as u64 + 1);
-        cut_power_and_start(&cluster).await?;
+        power_cycle(&cluster).await?;
     }
     assert_eq!(add(&counter(0), 0).await?, 3);
     assert!(counter(1).sure().delete().await?);
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     assert_eq!(cluster.node(2).whereis::<Counter>("visits").await?, None);
     Ok(())
 }
 
 #[tokio::test]
-async fn all_answers_of_a_sure_type_survive_a_power_cut_at_once() -> Res {
+async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res {
     let cluster = Cluster::start(3, |config| with_disk(config).register(Account)).await?;
     add_to_all::<Account>(&cluster.node(0), 4, 4).await?;
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     add_to_all::<Account>(&cluster.node(1), 0, 4).await?;
 
     assert!(server::<Account>(&cluster.node(1), "1").delete().await?);
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     assert!(cluster.node(2).delete::<Account>("2").await?);
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     for key in ["1", "2"] {
         assert_eq!(cluster.node(0).whereis::<Account>(key).await?, None);
     }
@@ -44,7 +43,7 @@ async fn all_answers_of_a_sure_type_survive_a_power_cut_at_once() -> Res {
 }
 
 #[tokio::test]
-async fn sure_answers_that_wait_together_share_their_syncs() -> Res {
+async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
     let one = async |key: u64| add(&server::<Counter>(&node, &key.to_string()).sure(), 1).await;
@@ -61,12 +60,12 @@ async fn sure_answers_that_wait_together_share_their_syncs() -> Res {
         together = together.min(begun.elapsed());
     }
     assert!(2 * together < in_a_row, "{together:?} and {in_a_row:?}");
-    cut_power_and_start(&cluster).await?;
+    power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(1), 0, 6).await
 }
 
 #[tokio::test]
-async fn a_sure_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it() -> Res {
+async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match is_node(&config, 2) {
         true => Node::builder(config).register(Counter).register(Account),
         false => with_disk(config).register(Account),

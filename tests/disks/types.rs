@@ -10,8 +10,8 @@ use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, NodeBuilder};
 
 use super::{
-    Account, Cache, CacheOnDisk, Counter, Res, SERVERS, add, add_to_all, cut_power_and_start,
-    flush, is_node, records_in, server, three_with_data, until, with_disk,
+    Account, Cache, CacheOnDisk, Counter, Res, SERVERS, add, add_to_all, flush, is_node,
+    power_cycle, records_in, server, three_with_data, until, with_disk,
 };
 use crate::support::sandbox::Sandbox;
 
@@ -59,7 +59,7 @@ async fn only_the_counters_come_back(cluster: &Cluster, data: &Path) -> Res {
     add_to_all::<Counter>(&node, 1, 1).await?;
     flush(&node).await?;
     assert!(!has_secret(data));
-    cut_power_and_start(cluster).await?;
+    power_cycle(cluster).await?;
     add_to_all::<Cache>(&cluster.node(1), 0, 0).await?;
     add_to_all::<Counter>(&cluster.node(1), 0, 1).await
 }

@@ -3,12 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
-use statekeeper::protocol::disks::{self, Folder, Found, Note, Progress};
+use statekeeper::protocol::disks::{self, Found, Manifest, Progress, StoreInfo};
 use statekeeper::protocol::members::{
     Effect, Greeting, Input, Members, Msg, Pong, Refusal, Role, Timings,
 };
 use statekeeper::protocol::outage::{Absent, Outage};
-use statekeeper::protocol::types::{ClusterId, Epoch, FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::{Restored, View};
 
 use super::mutate::{broken, number};
@@ -59,7 +59,7 @@ impl World {
             );
             match seed % 2 {
                 0 => node,
-                _ => node.with_folder(Folder::new(FolderId(n as u64), Found::default())),
+                _ => node.with_store(StoreInfo::new(StoreId(n as u64), Found::default())),
             }
         };
         let mut world = Self {
@@ -164,11 +164,11 @@ impl World {
                         self.step(n, Input::Answered { called, peer });
                     }
                 }
-                Effect::Disk(disks::Effect::Cut(cut)) if self.dice.percent(99) => {
-                    let written = Box::new(cut.written(false, false));
+                Effect::Disk(disks::Effect::Checkpoint(checkpoint)) if self.dice.percent(99) => {
+                    let written = Box::new(checkpoint.written(false, false));
                     self.from_disks.push((n, disks::Input::Written(written)));
                 }
-                Effect::Disk(disks::Effect::Cut(_)) => {
+                Effect::Disk(disks::Effect::Checkpoint(_)) => {
                     self.from_disks.push((n, disks::Input::NotWritten))
                 }
                 Effect::Disk(disks::Effect::Read) => {
@@ -246,7 +246,7 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
     let mut view = like.clone();
     view.epoch = Epoch(number(dice, like.epoch.0 + 1));
     if dice.percent(20) {
-        view.cluster = ClusterId(dice.roll());
+        view.cluster = ClusterId(dice.next_u64());
     }
     match dice.between(0, 7) {
         0 => view.members.clear(),
@@ -277,7 +277,7 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
             missing: ids.to_vec(),
             is_lossy: dice.percent(50),
             previous: ids.to_vec(),
-            changes: vec![(FolderId(dice.between(0, 5)), number(dice, 1))],
+            changes: vec![(StoreId(dice.between(0, 5)), number(dice, 1))],
         }),
         _ => view,
     }
@@ -297,7 +297,7 @@ fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
         ranking.members.truncate(dice.between(0, 5) as usize);
         let absent = |dice: &mut Dice| Absent {
             life: dice.pick(ids).expect("there are some"),
-            folder: dice.percent(80).then(|| FolderId(dice.between(0, 5))),
+            store: dice.percent(80).then(|| StoreId(dice.between(0, 5))),
             changes: number(dice, 1),
             until: epoch(dice),
             is_forgotten: dice.percent(20),
@@ -317,26 +317,31 @@ fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
 }
 
 /// A store that may be a member's, with a manifest that no correct node writes.
-fn some_folder(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Folder {
+fn some_store(dice: &mut Dice, view: &View, ids: &[NodeId]) -> StoreInfo {
     let noted = some_view(dice, view, ids);
-    let mut note = Note::default().emptied_in(&noted);
-    note.losses = noted.losses().to_vec();
+    let mut manifest = Manifest::default().emptied_in(&noted);
+    manifest.losses = noted.losses().to_vec();
     let mut epoch = || Epoch(number(dice, view.epoch.0));
-    (note.base, note.horizon, note.purged, note.begun) = (epoch(), epoch(), epoch(), epoch());
+    (
+        manifest.base,
+        manifest.gc_epoch,
+        manifest.purged,
+        manifest.begun,
+    ) = (epoch(), epoch(), epoch(), epoch());
     let generation = epoch();
-    (note.changes, note.backups) = (number(dice, 1), number(dice, 1));
+    (manifest.changes, manifest.backups) = (number(dice, 1), number(dice, 1));
     let found = Found {
-        note,
+        manifest,
         generation,
         has_records: dice.percent(50),
         has_refused: dice.percent(20),
         is_damaged: dice.percent(20),
         previous: dice.percent(30).then(|| Epoch(number(dice, view.epoch.0))),
     };
-    Folder {
+    StoreInfo {
         has_memory: dice.percent(50),
         is_read: dice.percent(70).then(|| dice.percent(50)),
-        ..Folder::new(FolderId(dice.between(0, 5)), found)
+        ..StoreInfo::new(StoreId(dice.between(0, 5)), found)
     }
 }
 
@@ -351,11 +356,11 @@ fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
         noted: Epoch(near(epoch.0)),
         base: Epoch(near(epoch.0)),
         purged: Epoch(near(epoch.0)),
-        horizon: Epoch(near(epoch.0)),
+        gc_epoch: Epoch(near(epoch.0)),
         asks: near(1),
         hurries: near(1),
         answers: near(1),
-        wave: near(1) as u8,
+        drain_phase: near(1) as u8,
         is_given_up: dice.percent(30),
         is_stopping: dice.percent(30),
         stops_all: false,
@@ -380,9 +385,9 @@ fn greeting(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Greeting {
         wants: ids.iter().map(|id| id.name.clone()).collect(),
         refuses: dice.percent(50).then_some(view.epoch),
         listed: Some(ids.iter().map(|id| id.name.clone()).collect()),
-        folder: dice
+        store: dice
             .percent(50)
-            .then(|| Box::new(some_folder(dice, view, ids))),
+            .then(|| Box::new(some_store(dice, view, ids))),
         unawaited: ids.to_vec(),
     }
 }
@@ -407,7 +412,7 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
         0 => Msg::Ping {
             load: None,
             epoch,
-            sent: Millis(dice.roll()),
+            sent: Millis(dice.next_u64()),
             unheard: many(dice),
             pong: dice.percent(50).then(|| some_pong(dice, epoch)),
             can_wait: dice.percent(50),

@@ -41,8 +41,8 @@ pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
         match dice.between(0, 6) {
             0 => bytes.truncate(at),
             1 if at < bytes.len() => bytes[at] ^= 1 << dice.between(0, 8),
-            2 if at < bytes.len() => bytes[at] = dice.roll() as u8,
-            3 => bytes.insert(at, dice.roll() as u8),
+            2 if at < bytes.len() => bytes[at] = dice.next_u64() as u8,
+            3 => bytes.insert(at, dice.next_u64() as u8),
             // A huge length prefix.
             4 => drop(bytes.splice(at..at, [0xff; 9])),
             _ => {
@@ -88,7 +88,7 @@ fn some_data(dice: &mut Dice) -> Blob {
         1..4 => 0,
         _ => dice.between(0, 2_000) as usize,
     };
-    Blob::from(vec![dice.roll() as u8; length])
+    Blob::from(vec![dice.next_u64() as u8; length])
 }
 
 /// Changes one field of a message.

@@ -3,9 +3,9 @@
 use statekeeper::protocol::defect::Defect;
 
 use super::promise::Wrong;
-use super::world::Mishap::{Kill, PowerCut};
+use super::world::Mishap::{Kill, PowerLoss};
 use super::world::Step::{
-    Barrier, Change, CopyFolder, Join, Mishap, Renew, VoteOutTheDead, Write, WriteAll,
+    Barrier, Change, CopyStore, Join, Mishap, Renew, VoteOutTheDead, Write, WriteAll,
 };
 use super::*;
 
@@ -24,12 +24,12 @@ fn assert_caught(defect: Defect, config: Config, expected: Wrong) {
 }
 
 #[test]
-fn a_cluster_that_goes_on_from_the_first_folders_loses_what_the_others_have() {
-    assert_caught(Defect::FirstFoldersGoOn, CONTINUE, Wrong::LostNeedlessly);
+fn a_cluster_that_recovers_from_the_first_stores_loses_what_the_others_have() {
+    assert_caught(Defect::FirstStoresRestore, CONTINUE, Wrong::LostNeedlessly);
 }
 
 #[test]
-fn survivors_that_do_not_wait_lose_what_the_folders_have() {
+fn survivors_that_do_not_wait_lose_what_the_stores_have() {
     assert_caught(Defect::SurvivorsGoOn, CONTINUE, Wrong::LostNeedlessly);
 }
 
@@ -54,7 +54,7 @@ fn a_loss_that_is_counted_from_the_latest_view_is_not_told() {
 }
 
 #[test]
-fn a_stale_folder_that_counts_brings_a_deleted_server_back() {
+fn a_stale_store_that_counts_brings_a_deleted_actor_back() {
     let opening = &[
         Change(0),
         Mishap(Kill(0)),
@@ -65,7 +65,7 @@ fn a_stale_folder_that_counts_brings_a_deleted_server_back() {
         Barrier,
     ];
     assert_caught(
-        Defect::StaleFolderCounts,
+        Defect::StaleStoreCounts,
         Config {
             opening,
             ..DELETION
@@ -119,9 +119,9 @@ fn a_blank_that_goes_before_the_disks_are_purged_lets_its_server_come_back() {
 }
 
 #[test]
-fn an_old_copy_that_counts_as_the_folder_brings_an_old_state_back() {
+fn an_old_copy_that_counts_as_the_store_brings_an_old_state_back() {
     let config = Config {
-        opening: &[CopyFolder, Change(0), WriteAll, Mishap(PowerCut)],
+        opening: &[CopyStore, Change(0), WriteAll, Mishap(PowerLoss)],
         ..OLD_COPY
     };
     assert_caught(Defect::OldCopyUnseen, config, Wrong::CameBack);
@@ -151,8 +151,8 @@ fn a_base_without_a_round_loses_a_server_that_moves() {
 }
 
 #[test]
-fn a_sure_answer_that_waits_for_one_disk_is_lost_with_one_folder() {
-    assert_caught(Defect::SureOnOne, SURE, Wrong::CameBack);
+fn a_durable_reply_that_waits_for_one_disk_is_lost_with_one_store() {
+    assert_caught(Defect::DurableOnOne, DURABLE, Wrong::CameBack);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{
-    Cut, Disks, Effect, Folder, Found, GIVEN_UP_AFTER, Input, Note, Progress,
+    Checkpoint, Disks, Effect, Found, GIVEN_UP_AFTER, Input, Manifest, Progress, StoreInfo,
 };
-use statekeeper::protocol::types::{Epoch, FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::types::{Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 /// The index of a node: 0 for a, and so on.
@@ -28,18 +28,18 @@ pub(super) enum Version {
 /// The persistent state of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    pub(super) id: FolderId,
-    pub(super) note: Note,
+    pub(super) id: StoreId,
+    pub(super) manifest: Manifest,
     pub(super) x: Option<Version>,
     pub(super) has_refused: bool,
-    /// The previous stores that have x: their least [`Note::purged`], and their latest version.
+    /// The previous stores that have x: their least [`Manifest::purged`], and their latest version.
     pub(super) previous: Option<(Epoch, Version)>,
 }
 
 /// An [`Effect::Clear`] that the disk has not carried out yet.
 #[derive(Clone, Debug)]
 pub(super) struct Clear {
-    pub(super) note: Box<Note>,
+    pub(super) manifest: Box<Manifest>,
     pub(super) sets_aside: bool,
 }
 
@@ -65,9 +65,9 @@ pub(super) struct Process {
     pub(super) unwritten: Option<Version>,
     pub(super) removal: Removal,
     /// The version that the node has read from its store, for a view that waits.
-    pub(super) stock: Option<Version>,
+    pub(super) recovered: Option<Version>,
     /// The version that the node has read from its previous stores.
-    pub(super) previous_stock: Option<Version>,
+    pub(super) recovered_previous: Option<Version>,
     pub(super) to_clear: Option<Clear>,
     pub(super) is_full: bool,
     /// Whether [`Effect::Purged`] has come in the installed view.
@@ -79,17 +79,17 @@ pub(super) struct Process {
     /// The checkpoint after which this node began its last sync round.
     pub(super) asked_after: u64,
     /// While a durable reply waits: whether a checkpoint was written since.
-    pub(super) sure: Option<bool>,
-    /// Whether [`Effect::Sure`] has just reported the reply as durable.
-    pub(super) is_sure: bool,
+    pub(super) durable_wait: Option<bool>,
+    /// Whether [`Effect::Durable`] has just reported the reply as durable.
+    pub(super) is_durable: bool,
 }
 
 impl Disk {
     /// An empty store. Its id encodes its node.
     pub(super) fn empty(place: Place, lost_before: u64) -> Self {
         Self {
-            id: FolderId(place as u64 + NODES as u64 * lost_before),
-            note: Note::default(),
+            id: StoreId(place as u64 + NODES as u64 * lost_before),
+            manifest: Manifest::default(),
             x: None,
             has_refused: false,
             previous: None,
@@ -103,15 +103,15 @@ impl Disk {
 
     /// Begins a new store. No node reads the records that are set aside, so the model forgets them.
     fn replace(&mut self, clear: Clear) {
-        let own = self.x.map(|_| self.note.purged);
+        let own = self.x.map(|_| self.manifest.purged);
         let purged = own.into_iter().chain(self.previous.map(|(it, _)| it)).min();
         self.previous = purged.zip(self.newest()).filter(|_| !clear.sets_aside);
-        (self.note, self.x, self.has_refused) = (*clear.note, None, false);
+        (self.manifest, self.x, self.has_refused) = (*clear.manifest, None, false);
     }
 
     fn found(&self) -> Found {
         Found {
-            note: self.note.clone(),
+            manifest: self.manifest.clone(),
             has_records: self.x.is_some(),
             has_refused: self.has_refused,
             previous: self.previous.map(|(purged, _)| purged),
@@ -120,8 +120,8 @@ impl Disk {
     }
 }
 
-pub(super) fn place_of(folder: Option<FolderId>) -> Place {
-    folder.expect("each node has a store").0 as usize % NODES
+pub(super) fn place_of(store: Option<StoreId>) -> Place {
+    store.expect("each node has a store").0 as usize % NODES
 }
 
 impl Process {
@@ -129,30 +129,30 @@ impl Process {
         let id = NodeId::new(NAMES[place_of(Some(disk.id))], incarnation);
         Self {
             me: Member {
-                folder: Some(disk.id),
+                store: Some(disk.id),
                 knows_outages: true,
                 ..Member::new(id, "")
             },
-            disks: Disks::new(Some(Folder::new(disk.id, disk.found())), planted),
+            disks: Disks::new(Some(StoreInfo::new(disk.id, disk.found())), planted),
             now: Millis(0),
             x: None,
             unwritten: None,
             removal: Removal::None,
-            stock: None,
-            previous_stock: None,
+            recovered: None,
+            recovered_previous: None,
             to_clear: None,
             is_full: false,
             is_purged: false,
             heard: Default::default(),
             asks: 0,
             asked_after: 0,
-            sure: None,
-            is_sure: false,
+            durable_wait: None,
+            is_durable: false,
         }
     }
 
-    pub(super) fn folder(&self) -> &Folder {
-        self.disks.folder().expect("each node has a store")
+    pub(super) fn store(&self) -> &StoreInfo {
+        self.disks.store().expect("each node has a store")
     }
 
     pub(super) fn install(&mut self, disk: &mut Disk, view: &View) {
@@ -161,7 +161,7 @@ impl Process {
         self.disks
             .install(self.now, &self.me.id, view, &mut effects);
         if !view.waits() {
-            self.disks.note_losses(view.losses());
+            self.disks.record_losses(view.losses());
         }
         effects.into_iter().for_each(|it| self.carry_out(disk, it));
     }
@@ -172,8 +172,8 @@ impl Process {
 
     pub(super) fn wait_for_disks(&mut self, view: &View) {
         let since = view.epoch;
-        self.disks.handle(self.now, Input::Sure { since });
-        self.sure = Some(false);
+        self.disks.handle(self.now, Input::Durable { since });
+        self.durable_wait = Some(false);
     }
 
     /// Puts a copy into the memory, or drops the one that is there.
@@ -194,7 +194,7 @@ impl Process {
     }
 
     pub(super) fn hear(&mut self, from: &Member, progress: Progress) {
-        self.heard[place_of(from.folder)] = progress;
+        self.heard[place_of(from.store)] = progress;
         self.disks.hear(self.now, &from.id, progress);
     }
 
@@ -216,20 +216,21 @@ impl Process {
             return self.clear(disk);
         }
         self.now = self.now + DUE;
-        let Some(cut) = cut_of(&mut self.disks, self.now, view) else {
+        let Some(checkpoint) = checkpoint_of(&mut self.disks, self.now, view) else {
             return;
         };
-        let has_records = self.copy(disk, &cut) || has_others;
-        let written = cut.written(has_records, self.removal != Removal::None);
-        (disk.note, disk.has_refused) = (written.note.clone(), false);
-        disk.previous.take_if(|_| disk.note.supersedes_previous());
+        let has_records = self.copy(disk, &checkpoint) || has_others;
+        let written = checkpoint.written(has_records, self.removal != Removal::None);
+        (disk.manifest, disk.has_refused) = (written.manifest.clone(), false);
+        disk.previous
+            .take_if(|_| disk.manifest.supersedes_previous());
         let asks = self.latest_round();
         self.disks
             .handle(self.now, Input::Written(Box::new(written)));
         if self.latest_round() > asks {
-            self.asked_after = cut.number;
+            self.asked_after = checkpoint.number;
         }
-        self.sure = self.sure.map(|_| true);
+        self.durable_wait = self.durable_wait.map(|_| true);
     }
 
     /// Lets checkpoints fail until the disk is given up.
@@ -243,7 +244,7 @@ impl Process {
 
     /// Reads the store for a view that waits. The checkpoint that is still due before that fails.
     pub(super) fn finish_reading(&mut self, disk: &mut Disk, view: &View) {
-        while self.folder().is_read.is_none() {
+        while self.store().is_read.is_none() {
             self.now = self.now + DUE;
             self.drive(disk, view);
         }
@@ -256,11 +257,13 @@ impl Process {
 
     /// Whether the next checkpoint removes x from the disk.
     pub(super) fn is_released(&self, view: &View) -> bool {
-        let next = || cut_of(&mut self.disks.clone(), self.now + DUE, view);
+        let next = || checkpoint_of(&mut self.disks.clone(), self.now + DUE, view);
         match self.removal {
             Removal::None => false,
-            Removal::Dropped => next().is_some_and(|cut| cut.number <= cut.released),
-            Removal::Held(number) => next().is_some_and(|cut| number <= cut.released),
+            Removal::Dropped => {
+                next().is_some_and(|checkpoint| checkpoint.number <= checkpoint.released)
+            }
+            Removal::Held(number) => next().is_some_and(|checkpoint| number <= checkpoint.released),
         }
     }
 
@@ -268,7 +271,7 @@ impl Process {
     pub(super) fn has_caught_up(&self, disk: &Disk) -> bool {
         self.unwritten.is_none()
             && self.removal == Removal::None
-            && *self.folder().note() == disk.note
+            && *self.store().manifest() == disk.manifest
     }
 
     pub(super) fn is_given_up(&mut self) -> bool {
@@ -283,13 +286,14 @@ impl Process {
 
     /// Does what `engine/slots/changes.rs` does for one slot. Returns whether the checkpoint has
     /// records.
-    fn copy(&mut self, disk: &mut Disk, cut: &Cut) -> bool {
+    fn copy(&mut self, disk: &mut Disk, checkpoint: &Checkpoint) -> bool {
         let unwritten = self.unwritten.take();
         disk.x = unwritten.or(disk.x);
         if self.removal == Removal::Dropped {
-            self.removal = Removal::Held(cut.number);
+            self.removal = Removal::Held(checkpoint.number);
         }
-        let removes = matches!(self.removal, Removal::Held(number) if number <= cut.released);
+        let removes =
+            matches!(self.removal, Removal::Held(number) if number <= checkpoint.released);
         if removes {
             (disk.x, self.removal) = (None, Removal::None);
         }
@@ -305,10 +309,20 @@ impl Process {
                 has_memory,
                 ..
             } => self.restore(has_disk, has_previous, has_memory),
-            Effect::Clear { note, sets_aside } => self.to_clear = Some(Clear { note, sets_aside }),
-            Effect::Cut(_) => self.disks.handle(self.now, Input::NotWritten),
+            Effect::Clear {
+                manifest,
+                sets_aside,
+            } => {
+                self.to_clear = Some(Clear {
+                    manifest,
+                    sets_aside,
+                })
+            }
+            Effect::Checkpoint(_) => self.disks.handle(self.now, Input::NotWritten),
             Effect::Purged(_) => self.is_purged = true,
-            Effect::Sure(is_sure) => (self.sure, self.is_sure) = (None, is_sure),
+            Effect::Durable(is_durable) => {
+                (self.durable_wait, self.is_durable) = (None, is_durable)
+            }
             Effect::Stalled => {}
             Effect::AwaitQuiet | Effect::End(_) => unreachable!("nobody tells a node to stop"),
         }
@@ -324,16 +338,16 @@ impl Process {
             read.replace(clear);
             read.has_refused = true;
         }
-        (self.stock, self.previous_stock) = (read.x, read.previous.map(|(_, x)| x));
+        (self.recovered, self.recovered_previous) = (read.x, read.previous.map(|(_, x)| x));
         let found = Some(Box::new(read.found()));
         self.disks.handle(self.now, Input::Read(found));
     }
 
     /// Does what `engine/slots/stock.rs` does for one slot.
     fn restore(&mut self, has_disk: bool, has_previous: bool, has_memory: bool) {
-        let previous = self.previous_stock.take().filter(|_| has_previous);
+        let previous = self.recovered_previous.take().filter(|_| has_previous);
         let memory = self.x.filter(|_| has_memory);
-        self.x = self.stock.take().filter(|_| has_disk);
+        self.x = self.recovered.take().filter(|_| has_disk);
         (self.unwritten, self.removal) = (None, Removal::None);
         self.keep(self.x.max(previous).max(memory));
     }
@@ -346,11 +360,11 @@ impl Process {
 }
 
 /// The checkpoint that the rules request at that time. They have no other effects left by then.
-fn cut_of(disks: &mut Disks, now: Millis, view: &View) -> Option<Box<Cut>> {
+fn checkpoint_of(disks: &mut Disks, now: Millis, view: &View) -> Option<Box<Checkpoint>> {
     let mut effects = Vec::new();
     disks.drive(now, view, &mut effects);
     effects.into_iter().find_map(|effect| match effect {
-        Effect::Cut(cut) => Some(cut),
+        Effect::Checkpoint(checkpoint) => Some(checkpoint),
         _ => None,
     })
 }

@@ -8,7 +8,7 @@
 
 use std::rc::Rc;
 
-use statekeeper::protocol::disks::{Note, Seat};
+use statekeeper::protocol::disks::{Manifest, MemberEntry};
 use statekeeper::protocol::types::{Epoch, Member};
 use statekeeper::protocol::view::View;
 
@@ -55,11 +55,11 @@ impl Print<'_> {
         self.add(&[cluster.living, cluster.holders, cluster.blank as u8]);
         self.add(&[cluster.is_synced.into(), cluster.vanished.min(2) as u8]);
         let (world, view) = (self.world, &cluster.view);
-        let is_read = |it: &&Rc<Node>| !world.is_past_folders() && it.disk.newest().is_some();
+        let is_read = |it: &&Rc<Node>| !world.is_past_stores() && it.disk.newest().is_some();
         let newcomers = world.nodes.iter().filter(|it| it.process.is_none());
-        for note in newcomers.filter(is_read).map(|it| &it.disk.note) {
-            let sets_aside = note.predates_loss(view) || !note.leads_to(view);
-            self.add(&[sets_aside.into(), note.is_ahead_of(view).into()]);
+        for manifest in newcomers.filter(is_read).map(|it| &it.disk.manifest) {
+            let sets_aside = manifest.predates_loss(view) || !manifest.leads_to(view);
+            self.add(&[sets_aside.into(), manifest.is_ahead_of(view).into()]);
         }
     }
 
@@ -70,15 +70,15 @@ impl Print<'_> {
     }
 
     fn member(&mut self, member: &Member) {
-        let place = place_of(member.folder);
+        let place = place_of(member.store);
         self.add(&[place as u8]);
         self.lives[place].push(member.id.incarnation);
     }
 
     fn disk(&mut self, disk: &Disk) {
-        if !self.world.is_past_folders() {
+        if !self.world.is_past_stores() {
             self.add(&[disk.id.0 as u8, number(disk.x), disk.has_refused.into()]);
-            self.note(&disk.note);
+            self.manifest(&disk.manifest);
             self.option(disk.previous, |it, (purged, x)| {
                 it.add(&[x as u8]);
                 it.bounds.push(purged.0 + 1);
@@ -91,36 +91,43 @@ impl Print<'_> {
         self.add(&[process.disks.holds_answers().into()]);
         let have_all = process.have_all(&self.world.view_of(place));
         self.add(&[have_all.is_some().into(), (have_all == Some(true)).into()]);
-        if !self.world.is_past_folders() {
-            self.cuts(place, process);
+        if !self.world.is_past_stores() {
+            self.checkpoints(place, process);
         }
     }
 
-    fn cuts(&mut self, place: Place, process: &Process) {
-        let (world, folder) = (self.world, process.folder());
-        self.note(folder.note());
+    fn checkpoints(&mut self, place: Place, process: &Process) {
+        let (world, store) = (self.world, process.store());
+        self.manifest(store.manifest());
         self.option(process.to_clear.as_ref(), |it, clear| {
-            it.note(&clear.note);
+            it.manifest(&clear.manifest);
             it.add(&[clear.sets_aside.into()]);
         });
-        self.add(&[process.unwritten, process.stock, process.previous_stock].map(number));
+        self.add(
+            &[
+                process.unwritten,
+                process.recovered,
+                process.recovered_previous,
+            ]
+            .map(number),
+        );
         let flags = [
             process.is_purged,
-            process.sure.is_some(),
-            process.sure == Some(true),
+            process.durable_wait.is_some(),
+            process.durable_wait == Some(true),
             process.removal == Removal::None,
             process.removal == Removal::Dropped,
-            matches!(process.removal, Removal::Held(cut) if cut <= process.asked_after),
+            matches!(process.removal, Removal::Held(checkpoint) if checkpoint <= process.asked_after),
             process.is_released(&world.view_of(place)),
-            folder.has_memory,
-            folder.found.has_refused,
-            folder.is_read.is_none() && world.view_of(place).waits(),
-            folder.is_read == Some(false),
-            folder.note().changes > world.nodes[place].disk.note.changes,
+            store.has_memory,
+            store.found.has_refused,
+            store.is_read.is_none() && world.view_of(place).waits(),
+            store.is_read == Some(false),
+            store.manifest().changes > world.nodes[place].disk.manifest.changes,
         ];
         self.add(&flags.map(u8::from));
         for member in &world.view_of(place).members {
-            let heard = &process.heard[place_of(member.folder)];
+            let heard = &process.heard[place_of(member.store)];
             let is_other = member.id != process.me.id;
             let unanswered = process.asks.saturating_sub(heard.answers).min(2);
             self.add(&[
@@ -130,22 +137,26 @@ impl Print<'_> {
         }
     }
 
-    fn note(&mut self, note: &Note) {
-        let epochs = [note.epoch, note.base, note.horizon];
+    fn manifest(&mut self, manifest: &Manifest) {
+        let epochs = [manifest.epoch, manifest.base, manifest.gc_epoch];
         self.epochs.extend(epochs.map(|Epoch(epoch)| epoch));
-        self.bounds.extend([note.begun.0, note.purged.0 + 1]);
-        let mut seats = Vec::from_iter(&note.seats);
-        seats.sort_unstable_by_key(|seat| (place_of(seat.folder), seat.life.incarnation));
-        self.add(&[seats.len() as u8, (note.changes == 0).into()]);
-        let keeps_previous = note.losses.iter().any(|(epoch, _)| *epoch >= note.begun);
+        self.bounds
+            .extend([manifest.begun.0, manifest.purged.0 + 1]);
+        let mut entries = Vec::from_iter(&manifest.entries);
+        entries.sort_unstable_by_key(|entry| (place_of(entry.store), entry.life.incarnation));
+        self.add(&[entries.len() as u8, (manifest.changes == 0).into()]);
+        let keeps_previous = manifest
+            .losses
+            .iter()
+            .any(|(epoch, _)| *epoch >= manifest.begun);
         self.add(&[keeps_previous.into()]);
-        seats.into_iter().for_each(|seat| self.seat(seat));
+        entries.into_iter().for_each(|entry| self.entry(entry));
     }
 
-    fn seat(&mut self, seat: &Seat) {
-        let (world, place) = (self.world, place_of(seat.folder));
-        let lead = |disk: &Disk| match seat.folder == Some(disk.id) {
-            true => seat.changes.saturating_sub(disk.note.changes).min(2) as u8,
+    fn entry(&mut self, entry: &MemberEntry) {
+        let (world, place) = (self.world, place_of(entry.store));
+        let lead = |disk: &Disk| match entry.store == Some(disk.id) {
+            true => entry.changes.saturating_sub(disk.manifest.changes).min(2) as u8,
             false => u8::MAX,
         };
         let (lead, on_copy) = (
@@ -153,9 +164,9 @@ impl Print<'_> {
             world.copy.as_deref().map(lead),
         );
         self.add(&[place as u8, lead, on_copy.unwrap_or_default()]);
-        self.add(&[seat.was_given_up.into(), (seat.changes == 0).into()]);
-        self.lives[place].push(seat.life.incarnation);
-        self.epochs.push(seat.until.0);
+        self.add(&[entry.was_given_up.into(), (entry.changes == 0).into()]);
+        self.lives[place].push(entry.life.incarnation);
+        self.epochs.push(entry.until.0);
     }
 
     fn option<T>(&mut self, option: Option<T>, add: impl FnOnce(&mut Self, T)) {

@@ -51,7 +51,7 @@ pub(super) struct Promise {
     pub(super) is_told: bool,
     /// Whether a store was lost or replaced, the cluster has stopped waiting for one, or an
     /// operator has allowed an outdated one.
-    pub(super) lacks_folder: bool,
+    pub(super) lacks_store: bool,
 }
 
 impl Promise {
@@ -64,7 +64,7 @@ impl Promise {
             changed_in: Epoch(0),
             is_restored: false,
             is_told: false,
-            lacks_folder: false,
+            lacks_store: false,
         }
     }
 
@@ -90,7 +90,7 @@ impl Promise {
                 None => Wrong::LostInSilence,
             });
         }
-        if !self.lacks_folder && !is_in(self.may_return_from_all) {
+        if !self.lacks_store && !is_in(self.may_return_from_all) {
             return Err(Wrong::LostNeedlessly);
         }
         (self.is_restored, self.is_told) = (false, false);
@@ -101,11 +101,11 @@ impl Promise {
     /// From now on the last state must survive the loss of stores.
     pub(super) fn secure(&mut self) {
         self.may_return = only(self.last);
-        self.secure_with_all_folders();
+        self.secure_with_all_stores();
     }
 
     /// From now on the last state must come back if all stores do.
-    pub(super) fn secure_with_all_folders(&mut self) {
+    pub(super) fn secure_with_all_stores(&mut self) {
         self.may_return_from_all = only(self.last);
     }
 
@@ -114,10 +114,10 @@ impl Promise {
         [
             only(self.last),
             self.may_return,
-            self.may_return_from_all * u8::from(!self.lacks_folder),
+            self.may_return_from_all * u8::from(!self.lacks_store),
             self.is_restored.into(),
             self.is_told.into(),
-            self.lacks_folder.into(),
+            self.lacks_store.into(),
         ]
     }
 

@@ -1,7 +1,7 @@
 //! Searches that start from scripted openings, which are too deep for a search from the initial
 //! state.
 
-use super::world::Mishap::{FillDisk, Kill, LoseFolder, PowerCut};
+use super::world::Mishap::{FillDisk, Kill, LoseStore, PowerLoss};
 use super::world::Step::{
     Barrier, Change, Join, Mishap, Renew, Restore, VoteOutTheDead, Write, WriteAll,
 };
@@ -22,7 +22,7 @@ fn check_scene(config: Config) {
 fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
     let opening = &[
         Mishap(Kill(0)),
-        Mishap(LoseFolder(0)),
+        Mishap(LoseStore(0)),
         Mishap(FillDisk(2)),
         VoteOutTheDead,
         Barrier,
@@ -72,12 +72,12 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
 /// The disk of a is given up, and x changes. After a power loss, a writes another actor before x
 /// has reached it.
 #[test]
-fn a_folder_that_was_behind_is_missing_until_it_has_caught_up() {
+fn a_store_that_was_behind_is_missing_until_it_has_caught_up() {
     let opening = &[
         Mishap(FillDisk(0)),
         Change(0),
         WriteAll,
-        Mishap(PowerCut),
+        Mishap(PowerLoss),
         Restore(ALL),
     ];
     check_scene(Config {
@@ -107,7 +107,7 @@ const EMPTIED: &[Step] = &[
 ];
 
 #[test]
-fn a_newcomer_does_not_empty_the_only_folder_that_has_a_server() {
+fn a_newcomer_does_not_empty_the_only_store_that_has_an_actor() {
     let opening = [EMPTIED, &[Mishap(Kill(2))]].concat().leak();
     check_scene(Config {
         mishaps: 3,
@@ -119,8 +119,8 @@ fn a_newcomer_does_not_empty_the_only_folder_that_has_a_server() {
 }
 
 #[test]
-fn a_folder_that_is_still_empty_holds_no_copies_after_a_restore() {
-    let opening = [EMPTIED, &[Mishap(PowerCut)]].concat().leak();
+fn a_store_that_is_still_empty_holds_no_copies_after_a_restore() {
+    let opening = [EMPTIED, &[Mishap(PowerLoss)]].concat().leak();
     check_scene(Config {
         mishaps: 3,
         opening,
@@ -145,7 +145,7 @@ fn a_previous_store_counts_when_the_others_are_lost() {
         WriteAll,
         Join(0),
         Write(0),
-        Mishap(PowerCut),
+        Mishap(PowerLoss),
     ];
     check_scene(Config {
         mishaps: 4,
@@ -181,7 +181,7 @@ fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
 #[test]
 fn versions_grow_although_all_disks_are_full() {
     let opening = &[
-        Mishap(PowerCut),
+        Mishap(PowerLoss),
         Restore(ALL),
         Mishap(FillDisk(0)),
         Mishap(FillDisk(1)),
@@ -201,12 +201,12 @@ fn versions_grow_although_all_disks_are_full() {
 #[test]
 fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
     let opening = &[
-        Mishap(PowerCut),
+        Mishap(PowerLoss),
         Restore(ALL),
         Barrier,
         Write(0),
         Write(0),
-        Mishap(PowerCut),
+        Mishap(PowerLoss),
         Restore(B_AND_C),
         Barrier,
         WriteAll,

@@ -149,7 +149,7 @@ fn scene(config: &Config, path: &[Step]) -> String {
         let _ = writeln!(text, "{:24} {}", format!("{step:?}"), nodes.join(" | "));
     }
     for (name, node) in NAMES.iter().zip(&world.nodes) {
-        let _ = writeln!(text, "{name}: {:?}", node.disk.note);
+        let _ = writeln!(text, "{name}: {:?}", node.disk.manifest);
     }
     text
 }

@@ -1,10 +1,10 @@
 //! The steps that lead from one view to the next. They abstract the membership and the barrier, and
-//! use the shipped [`Roll`].
+//! use the shipped [`RecoveryPlan`].
 
 use std::rc::Rc;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::disks::Roll;
+use statekeeper::protocol::disks::RecoveryPlan;
 use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::view::View;
 
@@ -52,7 +52,7 @@ impl World {
         let joiner = self.process(place).me.clone();
         let mut next = self.cluster_mut().view.next(&[], Some(&joiner), &[]);
         let disk = &self.nodes[place].disk;
-        if disk.x.is_some() && disk.note.is_ahead_of(&next) {
+        if disk.x.is_some() && disk.manifest.is_ahead_of(&next) {
             next.report_loss((next.epoch, vec![joiner.id]));
             self.wrong = (self.harmed == 0).then_some(Wrong::FalseAlarm);
         }
@@ -64,7 +64,7 @@ impl World {
         let dice = self.dice(config);
         let cluster = self.cluster_mut();
         let members = cluster.view.members.iter();
-        let dead = members.filter(|it| cluster.living & bit(place_of(it.folder)) == 0);
+        let dead = members.filter(|it| cluster.living & bit(place_of(it.store)) == 0);
         let dead: Vec<NodeId> = dead.map(|member| member.id.clone()).collect();
         let mut next = cluster.view.next(&dead, None, &[]);
         if dead.len() > next.members.len() {
@@ -89,7 +89,7 @@ impl World {
     /// None if these nodes have to wait for others.
     pub(super) fn restore(&mut self, config: &Config, there: Places) -> Option<()> {
         each(there & !self.running()).for_each(|place| self.start(config, place));
-        let known = each(there).map(|place| self.process(place).folder().note().epoch);
+        let known = each(there).map(|place| self.process(place).store().manifest().epoch);
         let own = self.cluster.as_ref().map(|cluster| cluster.view.epoch);
         let epoch = known.chain(own).max().filter(|it| *it > Epoch(0))?;
         let waiting = self.view_with(there, epoch.next()).waiting();
@@ -98,15 +98,15 @@ impl World {
             let (process, disk) = self.at(place);
             process.finish_reading(disk, &waiting);
         }
-        let (next, is_excused) = self.call_roll(config, there, &waiting)?;
+        let (next, is_excused) = self.plan_recovery(config, there, &waiting)?;
         let restored = next.restored()?.clone();
         let read = each(there).map(|place| self.process(place));
         let newest = read
-            .map(|it| it.x.max(it.stock).max(it.previous_stock))
+            .map(|it| it.x.max(it.recovered).max(it.recovered_previous))
             .max()?;
         self.promise.is_restored = true;
         self.promise.is_told |= restored.is_lossy;
-        self.promise.lacks_folder |= is_excused;
+        self.promise.lacks_store |= is_excused;
         let holders = each(there).filter(|it| restored.holders.contains(&self.process(*it).me.id));
         let holders = holders.map(bit).sum();
         let cluster = self.cluster_mut();
@@ -121,29 +121,35 @@ impl World {
     /// Decides as `Restore::next_view` does. Also returns whether the nodes continue without a
     /// store after their one-minute timeout, or an operator allows an outdated store. Then the
     /// promise for all stores does not hold.
-    fn call_roll(&self, config: &Config, there: Places, waiting: &View) -> Option<(View, bool)> {
+    fn plan_recovery(
+        &self,
+        config: &Config,
+        there: Places,
+        waiting: &View,
+    ) -> Option<(View, bool)> {
         let processes = each(there).map(|place| self.process(place));
-        let folders = processes.map(|it| (&it.me.id, it.folder())).collect();
-        let roll = Roll::of(CLUSTER, folders, config.planted);
-        let awaited = roll.awaited().into_iter();
-        let awaited = awaited.map(|(seat, _)| bit(place_of(seat.folder)));
+        let stores = processes.map(|it| (&it.me.id, it.store())).collect();
+        let plan = RecoveryPlan::of(CLUSTER, stores, config.planted);
+        let awaited = plan.awaited().into_iter();
+        let awaited = awaited.map(|(entry, _)| bit(place_of(entry.store)));
         let awaited = awaited.fold(0, |all, one| all | one) & !self.harmed;
-        let is_impatient = config.has_patience && roll.has_enough() && awaited.count_ones() == 1;
-        let waits = awaited != 0 && !is_impatient && !config.planted.has(Defect::FirstFoldersGoOn);
+        let is_impatient = config.has_patience && plan.has_enough() && awaited.count_ones() == 1;
+        let waits =
+            awaited != 0 && !is_impatient && !config.planted.has(Defect::FirstStoresRestore);
         // An operator accepts a loss when all nodes that can come are present. With intact stores
         // and disks, that must never be needed.
         let has_reason = self.harmed != 0 || config.fills;
         let is_accepted = has_reason && there == ALL & !self.gone;
         let is_harmed = |life: &NodeId| each(self.harmed).any(|it| life.name.as_str() == NAMES[it]);
-        let is_forgotten = roll.left_out().iter().any(is_harmed);
-        let has_outdated = !roll.outdated().is_empty() && !is_forgotten;
-        if waits || (config.refuses && roll.is_lossy() || has_outdated) && !is_accepted {
+        let is_forgotten = plan.left_out().iter().any(is_harmed);
+        let has_outdated = !plan.outdated().is_empty() && !is_forgotten;
+        if waits || (config.refuses && plan.is_lossy() || has_outdated) && !is_accepted {
             return None;
         }
         let leader = &self.process(each(there).next()?).me.id;
-        let epoch = roll.last_epoch().max(waiting.epoch);
-        let next = roll.restore(waiting, epoch.after_stop(self.dice(config), leader));
-        Some((next, is_impatient || !roll.outdated().is_empty()))
+        let epoch = plan.last_epoch().max(waiting.epoch);
+        let next = plan.restore(waiting, epoch.after_stop(self.dice(config), leader));
+        Some((next, is_impatient || !plan.outdated().is_empty()))
     }
 
     /// The random number for an epoch jump. Without a clock it is the worst case: a later jump is
@@ -189,7 +195,7 @@ impl World {
 
     /// All members install the view at once.
     fn install(&mut self, config: &Config, view: View) {
-        let living = places(|place| view.members.iter().any(|it| place_of(it.folder) == place));
+        let living = places(|place| view.members.iter().any(|it| place_of(it.store) == place));
         let before = self.cluster_mut().clone();
         let is_clean = before.is_synced && self.is_purged(config, before.living & living);
         let has_blank = self.newest(before.living & living) == Some(Version::New);

@@ -45,18 +45,18 @@ pub(super) enum Step {
     /// These nodes meet in a view that waits, and recover from their stores.
     Restore(Places),
     /// An operator copies the store of a.
-    CopyFolder,
+    CopyStore,
     Mishap(Mishap),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Mishap {
     Kill(Place),
-    PowerCut,
+    PowerLoss,
     /// The others evict a member that is still running.
-    CutOff(Place),
+    Evict(Place),
     GoForGood(Place),
-    LoseFolder(Place),
+    LoseStore(Place),
     /// An operator replaces the store of a by the copy.
     PutCopyBack,
     /// The disk accepts no writes, and is given up.
@@ -117,7 +117,7 @@ pub(super) struct World {
 impl Cluster {
     pub(super) fn members(&self) -> Places {
         let members = self.view.members.iter();
-        members.map(|member| bit(place_of(member.folder))).sum()
+        members.map(|member| bit(place_of(member.store))).sum()
     }
 
     /// Where x lives: on the first two members.
@@ -184,7 +184,7 @@ impl World {
     }
 
     /// Whether no store will be read any more.
-    pub(super) fn is_past_folders(&self) -> bool {
+    pub(super) fn is_past_stores(&self) -> bool {
         let is_calm = |it: &Cluster| !it.view.waits() && it.living == it.members();
         self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_calm)
     }
@@ -211,8 +211,11 @@ impl World {
     /// Whether some manifest expects more changes than the disk of that node has.
     fn is_behind(&self, place: Place) -> bool {
         let disk = &self.nodes[place].disk;
-        let mut seats = self.nodes.iter().flat_map(|node| &node.disk.note.seats);
-        seats.any(|seat| seat.folder == Some(disk.id) && seat.changes > disk.note.changes)
+        let mut entries = self
+            .nodes
+            .iter()
+            .flat_map(|node| &node.disk.manifest.entries);
+        entries.any(|entry| entry.store == Some(disk.id) && entry.changes > disk.manifest.changes)
     }
 }
 
@@ -229,7 +232,7 @@ impl World {
         steps.extend(stale.map(Step::HearOfEviction));
         if self.mishaps > 0 {
             if config.has_copies && self.copy.is_none() && self.harmed & bit(0) == 0 {
-                steps.push(Step::CopyFolder);
+                steps.push(Step::CopyStore);
             }
             steps.extend(self.possible_mishaps(config).into_iter().map(Step::Mishap));
         }
@@ -239,7 +242,7 @@ impl World {
     /// The order of the writes matters only when a store is read.
     fn writes(&self, config: &Config) -> Vec<Step> {
         let running = || each(self.running());
-        if self.is_past_folders() {
+        if self.is_past_stores() {
             let full = running().filter(|place| self.process(*place).is_full);
             return full.map(Step::Write).chain([Step::WriteAll]).collect();
         }
@@ -254,7 +257,8 @@ impl World {
         let process = self.process(place);
         let is_answered = |other: &Process| other.heard[place].answers >= other.asks;
         let mut others = each(self.running() & !bit(place)).map(|it| self.process(it));
-        let is_asked = process.is_full || process.sure.is_some() || !others.all(is_answered);
+        let is_asked =
+            process.is_full || process.durable_wait.is_some() || !others.all(is_answered);
         self.is_at_rest(place) && !is_asked
     }
 
@@ -269,7 +273,7 @@ impl World {
         }
         let may_change = config.changes && self.mishaps > 0 && !self.promise.has_changed();
         if may_change && self.serving().is_some() {
-            let clients = if config.is_sure { NODES } else { 1 };
+            let clients = if config.is_durable { NODES } else { 1 };
             steps.extend(each(cluster.living).take(clients).map(Step::Change));
         }
     }
@@ -299,15 +303,15 @@ impl World {
             each(if is { set } else { 0 })
         });
         let down = ALL & !running & !self.gone;
-        let used = places(|place| self.nodes[place].disk.note.epoch > Epoch(0));
+        let used = places(|place| self.nodes[place].disk.manifest.epoch > Epoch(0));
         let with_room = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
         let is_three = |it: &Cluster| it.living == ALL && !it.view.waits();
         let can_vote = self.cluster.as_ref().is_some_and(is_three);
-        let mut mishaps = Vec::from_iter((running != 0).then_some(Mishap::PowerCut));
+        let mut mishaps = Vec::from_iter((running != 0).then_some(Mishap::PowerLoss));
         mishaps.extend(only_if(config.kills, running).map(Mishap::Kill));
-        mishaps.extend(only_if(config.cuts_off && can_vote, ALL).map(Mishap::CutOff));
+        mishaps.extend(only_if(config.evicts && can_vote, ALL).map(Mishap::Evict));
         mishaps.extend(only_if(config.loses && self.gone == 0, down).map(Mishap::GoForGood));
-        mishaps.extend(only_if(config.loses, down & used).map(Mishap::LoseFolder));
+        mishaps.extend(only_if(config.loses, down & used).map(Mishap::LoseStore));
         mishaps.extend(only_if(config.fills, with_room).map(Mishap::FillDisk));
         mishaps.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Mishap::PutCopyBack));
         mishaps
@@ -330,10 +334,10 @@ impl World {
             Step::Join(place) => next.join(config, place),
             Step::HearOfEviction(place) => next.stop(place),
             Step::Restore(there) => next.restore(config, there)?,
-            Step::CopyFolder => next.copy = Some(Rc::new(self.nodes[0].disk.clone())),
+            Step::CopyStore => next.copy = Some(Rc::new(self.nodes[0].disk.clone())),
             Step::Mishap(mishap) => next.suffer(config, mishap),
         }
-        if !matches!(step, Step::CopyFolder | Step::Mishap(Mishap::Kill(_))) {
+        if !matches!(step, Step::CopyStore | Step::Mishap(Mishap::Kill(_))) {
             next.ping();
         }
         next.wrong = next.wrong.or(next.judge(config).err());
@@ -357,23 +361,23 @@ impl World {
         self.mishaps -= 1;
         match mishap {
             Mishap::Kill(place) => self.stop(place),
-            Mishap::PowerCut => (0..NODES).for_each(|place| self.stop(place)),
-            Mishap::CutOff(place) => {
+            Mishap::PowerLoss => (0..NODES).for_each(|place| self.stop(place)),
+            Mishap::Evict(place) => {
                 self.node_mut(place).stale_view = Some(self.view_of(place));
                 self.cluster_mut().living &= !bit(place);
                 self.vote_out(config);
             }
             Mishap::GoForGood(place) => {
                 self.gone |= bit(place);
-                self.replace_folder(place, Disk::empty(place, 0));
+                self.replace_store(place, Disk::empty(place, 0));
             }
-            Mishap::LoseFolder(place) => {
+            Mishap::LoseStore(place) => {
                 let lost_before = self.nodes[place].disk.id.0 / NODES as u64 + 1;
-                self.replace_folder(place, Disk::empty(place, lost_before));
+                self.replace_store(place, Disk::empty(place, lost_before));
             }
             Mishap::PutCopyBack => {
                 let copy = self.copy.take().expect("there is a copy");
-                self.replace_folder(0, Rc::unwrap_or_clone(copy));
+                self.replace_store(0, Rc::unwrap_or_clone(copy));
             }
             Mishap::FillDisk(place) => {
                 let view = self.view_of(place);
@@ -386,10 +390,10 @@ impl World {
         }
     }
 
-    fn replace_folder(&mut self, place: Place, disk: Disk) {
+    fn replace_store(&mut self, place: Place, disk: Disk) {
         self.node_mut(place).disk = disk;
         self.harmed |= bit(place);
-        self.promise.lacks_folder = true;
+        self.promise.lacks_store = true;
     }
 
     fn stop(&mut self, place: Place) {
@@ -447,7 +451,7 @@ impl World {
         let (homes, view) = (cluster.homes(), Rc::clone(&cluster.view));
         each(homes).for_each(|place| self.at(place).0.keep(Some(Version::New)));
         self.promise.change(view.epoch);
-        if config.is_sure {
+        if config.is_durable {
             self.at(client).0.wait_for_disks(&view);
         }
     }
@@ -492,8 +496,8 @@ impl World {
             self.raise_promise(config, &cluster);
         }
         for place in each(self.running()) {
-            if self.process(place).is_sure {
-                self.at(place).0.is_sure = false;
+            if self.process(place).is_durable {
+                self.at(place).0.is_durable = false;
                 self.promise.secure();
             }
         }
@@ -505,7 +509,7 @@ impl World {
         let working = places(|it| cluster.living & bit(it) != 0 && !self.process(it).is_full);
         let has_change = |place: Place| self.nodes[place].disk.x == Some(Version::New);
         let is_change = self.promise.last == Some(Version::New);
-        let has_noted = |place: Place| self.nodes[place].disk.note.epoch == cluster.view.epoch;
+        let has_noted = |place: Place| self.nodes[place].disk.manifest.epoch == cluster.view.epoch;
         let is_known = is_change && each(cluster.members()).all(has_noted);
         let is_on_both = is_known && each(cluster.homes()).all(has_change);
         let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
@@ -517,7 +521,7 @@ impl World {
         if is_everywhere || are_at_rest && is_on_one && !config.hangs {
             self.promise.secure();
         } else if are_at_rest && is_on_one {
-            self.promise.secure_with_all_folders();
+            self.promise.secure_with_all_stores();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! One state of the views and the manifests, and its transitions. Nothing here depends on an actor.
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::disks::{Roll, Seat};
+use statekeeper::protocol::disks::{MemberEntry, RecoveryPlan};
 use statekeeper::protocol::outage::{Absent, Outage, Ranking};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper::protocol::view::View;
@@ -28,7 +28,7 @@ pub(super) enum Step {
     Accept,
     /// These members crash, and the others evict them.
     Crash(Places),
-    PowerCut,
+    PowerLoss,
 }
 
 #[derive(Clone, Hash)]
@@ -43,7 +43,7 @@ pub(super) struct Cluster {
     vanished: Vec<NodeId>,
     /// How many crashes, power losses and renewals may still happen.
     crashes: u32,
-    power_cuts: u32,
+    power_losses: u32,
     renewals: u32,
     /// How many steps of the opening were taken.
     opened: usize,
@@ -52,7 +52,7 @@ pub(super) struct Cluster {
 impl Step {
     /// Whether the cluster takes this step by itself when nothing fails.
     pub(super) fn is_calm(self) -> bool {
-        !matches!(self, Self::Accept | Self::Crash(_) | Self::PowerCut)
+        !matches!(self, Self::Accept | Self::Crash(_) | Self::PowerLoss)
     }
 }
 
@@ -67,7 +67,7 @@ impl Cluster {
             history: None,
             vanished: Vec::new(),
             crashes: config.crashes,
-            power_cuts: config.power_cuts,
+            power_losses: config.power_losses,
             renewals: config.renewals,
             opened: 0,
         };
@@ -117,7 +117,7 @@ impl Cluster {
         let crashing = subsets(running & named(config.fallible));
         let crashing = crashing.filter(|it| (1..=most).contains(&it.count_ones()));
         steps.extend(crashing.map(Step::Crash));
-        steps.extend((self.power_cuts > 0).then_some(Step::PowerCut));
+        steps.extend((self.power_losses > 0).then_some(Step::PowerLoss));
         steps
     }
 
@@ -147,10 +147,10 @@ impl Cluster {
                 next.install(view, events);
             }
             Step::Crash(places) => next.crash(config, places, events),
-            Step::PowerCut => {
+            Step::PowerLoss => {
                 next.stop(self.running(), events);
                 (next.view, next.history, next.vanished) = Default::default();
-                (next.is_synced, next.power_cuts) = (false, self.power_cuts - 1);
+                (next.is_synced, next.power_losses) = (false, self.power_losses - 1);
             }
         }
         Some((next, all))
@@ -220,7 +220,7 @@ impl Cluster {
         events.extend(running.map(|place| {
             let store = &self.nodes[place].store;
             let (removes, keeps_previous) =
-                (store.note.base == view.epoch, store.previous.is_some());
+                (store.manifest.base == view.epoch, store.previous.is_some());
             Event::Write {
                 place,
                 removes,
@@ -256,25 +256,25 @@ impl Cluster {
         if config.planted.has(Defect::FirstRankingOnly) {
             rankings.truncate(1);
         }
-        let seats = &self.proposer().folder().note().seats;
+        let entries = &self.proposer().store_info().manifest().entries;
         let absent = |life: &NodeId| {
-            let seat = seats.iter().find(|seat| seat.life == *life)?;
+            let entry = entries.iter().find(|entry| entry.life == *life)?;
             Some(Absent {
                 life: life.clone(),
-                folder: seat.folder,
-                changes: seat.changes,
-                until: seat.until,
+                store: entry.store,
+                changes: entry.changes,
+                until: entry.until,
                 is_forgotten: false,
                 back: None,
                 has_all: false,
             })
         };
         let absent: Vec<Absent> = self.vanished.iter().map(absent).collect::<Option<_>>()?;
-        let is_covered = |seat: &Seat| {
-            next.members.iter().any(|it| it.folder == seat.folder)
-                || absent.iter().any(|it| it.folder == seat.folder)
+        let is_covered = |entry: &MemberEntry| {
+            next.members.iter().any(|it| it.store == entry.store)
+                || absent.iter().any(|it| it.store == entry.store)
         };
-        if !seats.iter().all(is_covered) {
+        if !entries.iter().all(is_covered) {
             return None;
         }
         let outage = Outage {
@@ -308,20 +308,20 @@ impl Cluster {
         (next.recovery != view.recovery).then_some(next)
     }
 
-    /// Decides as `Restore::next_view` does. The members continue without one store if the [`Roll`]
+    /// Decides as `Restore::next_view` does. The members continue without one store if the [`RecoveryPlan`]
     /// has enough. None if they wait.
     fn merge(&mut self, config: &Config, newcomers: Places, events: &mut Vec<Event>) -> Option<()> {
         let waiting = self.admit(config, newcomers).waiting();
         self.install(waiting.clone(), events);
         let there = self.nodes.iter().filter(|it| it.runs());
-        let there = there.map(|it| (&it.me.id, it.folder())).collect();
-        let roll = Roll::of(CLUSTER, there, config.planted);
-        let may_lack = usize::from(roll.has_enough());
-        if roll.is_empty() || roll.awaited().len() > may_lack || !roll.outdated().is_empty() {
+        let there = there.map(|it| (&it.me.id, it.store_info())).collect();
+        let plan = RecoveryPlan::of(CLUSTER, there, config.planted);
+        let may_lack = usize::from(plan.has_enough());
+        if plan.is_empty() || plan.awaited().len() > may_lack || !plan.outdated().is_empty() {
             return None;
         }
-        let epoch = roll.last_epoch().max(waiting.epoch);
-        let next = roll.restore(&waiting, epoch.after_stop(0, &self.proposer().me.id));
+        let epoch = plan.last_epoch().max(waiting.epoch);
+        let next = plan.restore(&waiting, epoch.after_stop(0, &self.proposer().me.id));
         (self.history, self.vanished) = (None, next.restored()?.missing.clone());
         self.install(next, events);
         Some(())
@@ -332,7 +332,7 @@ impl Cluster {
         each(newcomers).for_each(|it| self.nodes[it].start(config.planted));
         let members = Vec::from_iter(each(self.running()).map(|it| self.nodes[it].me.clone()));
         let before = self.view.clone().unwrap_or_else(|| {
-            let noted = each(newcomers).map(|it| self.nodes[it].store.note.epoch);
+            let noted = each(newcomers).map(|it| self.nodes[it].store.manifest.epoch);
             let epoch = noted.max().unwrap_or_default();
             View {
                 epoch,
@@ -369,5 +369,5 @@ impl Cluster {
 /// Does what `outages::is_missed` does.
 fn is_missed(view: &View, node: &Node) -> bool {
     let mut absent = view.outages().iter().flat_map(|it| &it.absent);
-    absent.any(|it| it.folder == node.me.folder && node.store.note.begun <= it.until)
+    absent.any(|it| it.store == node.me.store && node.store.manifest.begun <= it.until)
 }

@@ -44,12 +44,12 @@ fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
 }
 
 #[test]
-fn a_horizon_that_moves_during_an_outage_shuts_the_missing_stores_out() {
+fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
     let config = Config {
         rankings: &[],
         ..TWO_OF_FIVE
     };
-    assert_caught(Defect::HorizonMovesInOutage, config, Wrong::Stuck);
+    assert_caught(Defect::GcDuringOutage, config, Wrong::Stuck);
 }
 
 #[test]

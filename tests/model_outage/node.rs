@@ -4,8 +4,8 @@
 use std::hash::{Hash, Hasher};
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Disks, Effect, Folder, Found, Input, Note};
-use statekeeper::protocol::types::{FolderId, Member, Millis, NodeId};
+use statekeeper::protocol::disks::{Disks, Effect, Found, Input, Manifest, StoreInfo};
+use statekeeper::protocol::types::{Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 use super::actor::Event;
@@ -34,7 +34,7 @@ pub(super) struct Node {
     /// The clock moves only when the store is written or read.
     now: Millis,
     /// The manifest of a pending [`Effect::Clear`], and whether to set the records aside.
-    pub(super) to_clear: Option<(Box<Note>, bool)>,
+    pub(super) to_clear: Option<(Box<Manifest>, bool)>,
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
 }
@@ -43,7 +43,7 @@ impl Node {
     pub(super) fn new(place: Place) -> Self {
         Self {
             me: Member {
-                folder: Some(FolderId(place as u64)),
+                store: Some(StoreId(place as u64)),
                 knows_outages: true,
                 ..Member::new(NodeId::new(&NAMES[place..=place], 0), "")
             },
@@ -57,8 +57,8 @@ impl Node {
 
     pub(super) fn start(&mut self, planted: Planted) {
         self.me.id.incarnation += 1;
-        let folder = Folder::new(FolderId(self.place() as u64), self.store.clone());
-        (self.disks, self.now) = (Some(Disks::new(Some(folder), planted)), Millis(0));
+        let store_info = StoreInfo::new(StoreId(self.place() as u64), self.store.clone());
+        (self.disks, self.now) = (Some(Disks::new(Some(store_info), planted)), Millis(0));
     }
 
     pub(super) fn stop(&mut self) {
@@ -77,8 +77,8 @@ impl Node {
         self.disks.as_mut().expect("the node runs")
     }
 
-    pub(super) fn folder(&self) -> &Folder {
-        self.disks().folder().expect("each node has a store")
+    pub(super) fn store_info(&self) -> &StoreInfo {
+        self.disks().store().expect("each node has a store")
     }
 
     /// See [`Disks::have_all`].
@@ -94,9 +94,9 @@ impl Node {
         self.disks_mut().install(now, &me, view, &mut effects);
         self.carry_out(effects, false, events);
         if !view.waits() {
-            self.disks_mut().note_losses(view.losses());
+            self.disks_mut().record_losses(view.losses());
         }
-        while view.waits() && self.folder().is_read.is_none() {
+        while view.waits() && self.store_info().is_read.is_none() {
             self.drive(view, false, events);
         }
     }
@@ -133,16 +133,16 @@ impl Node {
                 self.clear(events);
                 return Some(Input::Read(Some(Box::new(self.store.clone()))));
             }
-            Effect::Cut(cut) if writes => {
+            Effect::Checkpoint(checkpoint) if writes => {
                 self.clear(events);
-                let written = cut.written(false, false);
-                self.store.note.clone_from(&written.note);
+                let written = checkpoint.written(false, false);
+                self.store.manifest.clone_from(&written.manifest);
                 self.store
                     .previous
-                    .take_if(|_| written.note.supersedes_previous());
+                    .take_if(|_| written.manifest.supersedes_previous());
                 return Some(Input::Written(Box::new(written)));
             }
-            Effect::Cut(_) => return Some(Input::NotWritten),
+            Effect::Checkpoint(_) => return Some(Input::NotWritten),
             Effect::Restore {
                 has_disk,
                 has_previous,
@@ -156,9 +156,12 @@ impl Node {
                     has_memory,
                 });
             }
-            Effect::Clear { note, sets_aside } => self.to_clear = Some((note, sets_aside)),
+            Effect::Clear {
+                manifest,
+                sets_aside,
+            } => self.to_clear = Some((manifest, sets_aside)),
             Effect::Purged(_) => self.is_purged = true,
-            Effect::Stalled | Effect::Sure(_) | Effect::AwaitQuiet | Effect::End(_) => {
+            Effect::Stalled | Effect::Durable(_) | Effect::AwaitQuiet | Effect::End(_) => {
                 unreachable!("no disk hangs, and no node is told to stop")
             }
         }
@@ -166,13 +169,13 @@ impl Node {
     }
 
     fn clear(&mut self, events: &mut Vec<Event>) {
-        let Some((note, sets_aside)) = self.to_clear.take() else {
+        let Some((manifest, sets_aside)) = self.to_clear.take() else {
             return;
         };
-        let own = self.store.has_records.then_some(self.store.note.purged);
+        let own = self.store.has_records.then_some(self.store.manifest.purged);
         let previous = own.into_iter().chain(self.store.previous).min();
         self.store = Found {
-            note: *note,
+            manifest: *manifest,
             has_records: true,
             previous: previous.filter(|_| !sets_aside),
             ..Found::default()
@@ -195,7 +198,7 @@ impl Hash for Node {
         let shown = self
             .disks
             .as_ref()
-            .map(|it| (it.folder(), it.holds_answers()));
+            .map(|it| (it.store(), it.holds_answers()));
         (
             self.me.id.incarnation,
             &self.store,

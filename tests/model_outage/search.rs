@@ -204,7 +204,10 @@ impl<'a> Graph<'a> {
 impl Moment {
     fn of(config: &Config, cluster: &Cluster, parent: Option<(u32, Step)>) -> Self {
         let view = cluster.view.as_ref().filter(|it| !it.waits());
-        let noted = cluster.nodes.iter().flat_map(|it| &it.store.note.outages);
+        let noted = cluster
+            .nodes
+            .iter()
+            .flat_map(|it| &it.store.manifest.outages);
         let open = cluster.view.iter().flat_map(View::outages);
         let mut outages = Vec::from_iter(noted.chain(open).map(|it| it.since));
         outages.sort_unstable();

@@ -324,7 +324,7 @@ impl World {
         let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
         event(&mut node);
         for said in node.work(self.left.calls) {
-            self.books.note(said, node.is_leased);
+            self.books.record(said, node.is_leased);
         }
         while let Some((to, frame)) = node.next_frame() {
             if self.nodes.contains_key(&to) {
@@ -337,7 +337,7 @@ impl World {
 }
 
 impl Books {
-    fn note(&mut self, said: Said, is_leased: bool) {
+    fn record(&mut self, said: Said, is_leased: bool) {
         if let Said::Cast(state) = said {
             self.casts.push(state);
         }

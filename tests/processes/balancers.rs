@@ -203,13 +203,13 @@ struct Balancer {
 impl Balancer {
     fn start(kind: Kind, sandbox: &Sandbox, doors: [SocketAddr; 3]) -> Self {
         make_certificate(sandbox);
-        let (addr, folder) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
+        let (addr, dir) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
         let mut config = kind.config(sandbox);
         for (number, door) in (1..).zip(doors) {
             config = replaced(&config, &format!("host{number}:21580"), door);
         }
         config = replaced(&config, "127.0.0.1:8080", addr);
-        config = replaced(&config, "/etc/ssl/", folder.display());
+        config = replaced(&config, "/etc/ssl/", dir.display());
         fs::write(sandbox.path("statekeeper.conf"), config).expect("a file");
 
         let mut command = sandbox.command(kind.program());
@@ -218,7 +218,7 @@ impl Balancer {
                 fs::write(sandbox.path("nginx.conf"), AROUND_NGINX).expect("a file");
                 command
                     .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
-                    .arg(&folder)
+                    .arg(&dir)
             }
             Kind::Haproxy => command.args(["-db", "-f", "statekeeper.conf"]),
         };
@@ -226,7 +226,7 @@ impl Balancer {
             .create(true)
             .append(true)
             .open(sandbox.log_file("balancer"));
-        command.current_dir(&folder).stderr(log.expect("a log"));
+        command.current_dir(&dir).stderr(log.expect("a log"));
         let mut process = Killed(command.spawn().expect("it starts"));
         wait_until("the balancer listens", || {
             assert_eq!(process.0.try_wait().expect("its status"), None);

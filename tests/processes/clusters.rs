@@ -123,7 +123,7 @@ fn a_newcomer_that_one_member_cannot_reach_comes_in_through_another() {
     d.signal(Signal::SIGTERM);
     d.wait_for_end();
     cluster.wait_members(&OURS);
-    machines.cut_between("c", "d");
+    machines.partition_between("c", "d");
     let d = cluster.restart(&d);
     cluster.wait_serving();
     assert_eq!(d.reward("x", 1), "1");

@@ -13,7 +13,7 @@ const SEED: &str = "STATEKEEPER_TEST_SEED";
 struct Dice(u64);
 
 impl Dice {
-    fn roll(&mut self, below: usize) -> usize {
+    fn below(&mut self, below: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut x = self.0;
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -62,7 +62,10 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
     let players = load::players("player", 16);
     let book = Load::run(&cluster, &names, &players, |load| {
         for _ in 0..at_depth(4, 10, 10) {
-            let (fault, name) = (KINDS[dice.roll(KINDS.len())], names[dice.roll(names.len())]);
+            let (fault, name) = (
+                KINDS[dice.below(KINDS.len())],
+                names[dice.below(names.len())],
+            );
             let others: Vec<&str> = names.into_iter().filter(|other| *other != name).collect();
             eprintln!("{fault:?} {name}");
             match fault {

@@ -72,16 +72,16 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
     let players = load::players("player", 12);
     let (mut silent, mut healed) = (None, None);
     let book = Load::run(&cluster, &names, &players, |load| {
-        machines.cut("a");
-        let cut = Instant::now();
-        silent = Some(cut + SILENT_AFTER);
+        machines.unplug("a");
+        let partitioned_at = Instant::now();
+        silent = Some(partitioned_at + SILENT_AFTER);
         cluster.wait_members(&["b", "c"]);
         for name in ["b", "c"] {
             load.wait_acknowledged(100, |reward| reward.node == name);
         }
         cluster.wait_state("a", "suspended");
         wait_until("a has had its chance to answer wrongly", || {
-            cut.elapsed() > SILENT_AFTER + SILENT_AFTER / 2
+            partitioned_at.elapsed() > SILENT_AFTER + SILENT_AFTER / 2
         });
         let refused = cluster.node("a").reward("player0", 1);
         assert!(
@@ -119,10 +119,10 @@ fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
     let players = load::players("player", 12);
     let before = cluster.node("c").view();
     let book = Load::run(&cluster, &names, &players, |load| {
-        machines.cut_between("a", "b");
-        let cut = Instant::now();
+        machines.partition_between("a", "b");
+        let partitioned_at = Instant::now();
         wait_until("one of the two would have had to go", || {
-            cut.elapsed() > SILENT_AFTER
+            partitioned_at.elapsed() > SILENT_AFTER
         });
         for name in names {
             load.wait_acknowledged(100, |reward| reward.node == name);
@@ -151,7 +151,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
     let players = load::players("player", 12);
     let book = Load::run(&cluster, &names, &players, |load| {
         for name in names {
-            machines.cut(name);
+            machines.unplug(name);
         }
         for name in names {
             cluster.wait_state(name, "suspended");
@@ -186,7 +186,7 @@ fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
     let book = Load::run(&cluster, &names, &players, |load| {
         for (one, others) in [("a", ["c", "d", "e"]), ("b", ["c", "d", "e"])] {
             for other in others {
-                machines.cut_between(one, other);
+                machines.partition_between(one, other);
             }
         }
         cluster.wait_members(&["c", "d", "e"]);

@@ -9,12 +9,12 @@ use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 
 /// Makes a directory and its files accessible to the group, as Kubernetes does at each mount.
-fn mount(folder: &Path) {
+fn mount(dir: &Path) {
     let open = |path: &Path, mode| {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("its mode");
     };
-    open(folder, 0o2770);
-    for file in fs::read_dir(folder).expect("a directory") {
+    open(dir, 0o2770);
+    for file in fs::read_dir(dir).expect("a directory") {
         open(&file.expect("a file").path(), 0o660);
     }
 }
@@ -44,9 +44,9 @@ fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_f
     // Kubernetes mounts a secret with such links.
     let fill = "mkdir ..1 && ln -s ..1 ..data && ln -s ..data/cookie cookie && printf %032d 0 >..1/cookie && chmod 644 ..1/cookie";
     let start = |rights: &str| {
-        let folder = secret.display();
+        let dir = secret.display();
         let steps = format!(
-            "mount -t tmpfs none '{folder}' && (cd '{folder}' && {fill}) && mount -o remount,{rights} '{folder}' && exec \"$0\" \"$@\""
+            "mount -t tmpfs none '{dir}' && (cd '{dir}' && {fill}) && mount -o remount,{rights} '{dir}' && exec \"$0\" \"$@\""
         );
         let mut command = sandbox.isolate(Command::new("unshare"));
         command.args(["-m", "sh", "-c", &steps]);

@@ -341,7 +341,7 @@ impl Cluster {
                 self.books
                     .watchers
                     .client_sees(call.key, counted.count, self.now);
-                self.note(|| {
+                self.log(|| {
                     format!(
                         "client {client}: operation {} is number {}",
                         call.op, counted.count
@@ -374,7 +374,7 @@ impl Cluster {
             | Answer::Full
             | Answer::Unavailable
             | Answer::NotHosted => {
-                self.note(|| format!("client {client}: operation {}: {answer:?}", call.op));
+                self.log(|| format!("client {client}: operation {}: {answer:?}", call.op));
                 self.go_on(client, false);
             }
             Answer::Unknown => self.go_on(client, true),

@@ -98,11 +98,11 @@ pub enum Event {
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub enum Mend {
-    Cuts(Vec<(Place, Place)>),
+    Partition(Vec<(Place, Place)>),
     Boot(Place),
     Forget(NodeName),
     /// The operator forgets a node that may be running, but has lost its store.
-    ForgetFolder(NodeName),
+    ForgetStore(NodeName),
     AcceptLoss(u64),
     Calm,
     Quick(u64),
@@ -225,16 +225,16 @@ impl Cluster {
         BEGIN_MS + self.now
     }
 
-    pub fn note(&mut self, what: impl FnOnce() -> String) {
+    pub fn log(&mut self, what: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{:>7} {}", self.now, what()));
         }
     }
 
     /// Traces a fault. It ends a quiescent period.
-    pub fn note_fault(&mut self, what: impl FnOnce() -> String) {
+    pub fn log_fault(&mut self, what: impl FnOnce() -> String) {
         self.disturb();
-        self.note(|| format!("!!!! {}", what()));
+        self.log(|| format!("!!!! {}", what()));
     }
 
     pub fn count(&mut self, what: &'static str) {
@@ -330,7 +330,7 @@ impl Cluster {
             } => self.run_server(process, key, instance),
             Event::Flush { process, shard } => self.flush(process, shard),
             Event::Obituary { process, of } => {
-                self.note_fault(|| format!("process {process} hears that {of} is dead"));
+                self.log_fault(|| format!("process {process} hears that {of} is dead"));
                 self.members(process, members::Input::Died(of));
             }
             Event::Client(client) => self.client(client),

@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use statekeeper::protocol::disks::{Cut, Effect, Folder, Found, Input, Note, Rewrite};
-use statekeeper::protocol::engine::{CutEnd, Records, Stock};
-use statekeeper::protocol::types::{Epoch, FolderId, Key, Kind};
+use statekeeper::protocol::disks::{
+    Checkpoint, Compaction, Effect, Found, Input, Manifest, StoreInfo,
+};
+use statekeeper::protocol::engine::{CheckpointEnd, Records, RecoveredRecords};
+use statekeeper::protocol::types::{Epoch, Key, Kind, StoreId};
 use statekeeper::protocol::{SHARDS, members, part};
 
 use super::calls::shard_of;
@@ -14,20 +16,20 @@ use super::cluster::{Cluster, Event};
 use super::network::Place;
 
 /// A log with this many entries is compacted.
-const REWRITE_AT: usize = 60;
+const COMPACT_AT: usize = 60;
 
 /// An entry of a disk's log.
 #[derive(Clone, Debug)]
 enum Entry {
     Record(Key, Epoch, u64, Vec<u8>),
     Removal(Key),
-    Note(Note),
+    Manifest(Manifest),
 }
 
 /// The store at one place.
 #[derive(Clone, Debug)]
 pub struct Disk {
-    pub id: FolderId,
+    pub id: StoreId,
     log: Vec<Entry>,
     /// How many entries survive a power loss.
     synced: usize,
@@ -43,7 +45,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn new(id: FolderId) -> Self {
+    pub fn new(id: StoreId) -> Self {
         Self {
             id,
             log: Vec::new(),
@@ -57,26 +59,26 @@ impl Disk {
     }
 
     /// Loses some of the entries that are not fsynced.
-    pub fn cut_power(&mut self, dice: u64) {
+    pub fn lose_power(&mut self, dice: u64) {
         let unsynced = (self.log.len() - self.synced) as u64;
         self.log
             .truncate(self.synced + (dice % (unsynced + 1)) as usize);
     }
 
     /// Opens the store, and returns what a process finds in it.
-    pub fn open(&mut self) -> Folder {
+    pub fn open(&mut self) -> StoreInfo {
         self.synced = self.log.len();
-        Folder::new(self.id, self.found())
+        StoreInfo::new(self.id, self.found())
     }
 
     /// The last manifest that is fsynced.
-    pub fn note(&self) -> Option<&Note> {
-        last_note(&self.log[..self.synced])
+    pub fn manifest(&self) -> Option<&Manifest> {
+        last_manifest(&self.log[..self.synced])
     }
 
     /// Begins a new store with that manifest.
-    fn replace(&mut self, note: Note, sets_aside: bool) {
-        let old = std::mem::replace(&mut self.log, vec![Entry::Note(note)]);
+    fn replace(&mut self, manifest: Manifest, sets_aside: bool) {
+        let old = std::mem::replace(&mut self.log, vec![Entry::Manifest(manifest)]);
         if old.iter().any(|it| matches!(it, Entry::Record(..))) {
             self.previous.push(old);
         }
@@ -85,7 +87,8 @@ impl Disk {
     }
 
     fn found(&self) -> Found {
-        let purged = |log: &Vec<Entry>| last_note(log).map_or(Epoch(0), |note| note.purged);
+        let purged =
+            |log: &Vec<Entry>| last_manifest(log).map_or(Epoch(0), |manifest| manifest.purged);
         let mut found = Found {
             has_refused: self.has_refused,
             previous: self.previous.iter().map(purged).min(),
@@ -96,7 +99,7 @@ impl Disk {
                 Entry::Record(_, gen_, ..) => {
                     (found.generation, found.has_records) = (found.generation.max(*gen_), true);
                 }
-                Entry::Note(note) => found.note = note.clone(),
+                Entry::Manifest(manifest) => found.manifest = manifest.clone(),
                 Entry::Removal(_) => {}
             }
         }
@@ -109,26 +112,26 @@ impl Disk {
     }
 }
 
-fn last_note(log: &[Entry]) -> Option<&Note> {
+fn last_manifest(log: &[Entry]) -> Option<&Manifest> {
     log.iter().rev().find_map(|it| match it {
-        Entry::Note(note) => Some(note),
+        Entry::Manifest(manifest) => Some(manifest),
         Entry::Record(..) | Entry::Removal(_) => None,
     })
 }
 
 /// The records of a log, for each shard.
-fn stocks(log: &[Entry]) -> Vec<Stock> {
-    let mut stocks = vec![Stock::default(); SHARDS];
+fn recovered(log: &[Entry]) -> Vec<RecoveredRecords> {
+    let mut recovered = vec![RecoveredRecords::default(); SHARDS];
     for entry in log {
         match entry {
             Entry::Record(key, gen_, ver, data) => {
-                stocks[shard_of(key)].put(key, *gen_, *ver, data)
+                recovered[shard_of(key)].put(key, *gen_, *ver, data)
             }
-            Entry::Removal(key) => stocks[shard_of(key)].remove(key),
-            Entry::Note(_) => {}
+            Entry::Removal(key) => recovered[shard_of(key)].remove(key),
+            Entry::Manifest(_) => {}
         }
     }
-    stocks
+    recovered
 }
 
 /// A batch. One record fills it, so that a shard often needs several.
@@ -153,33 +156,33 @@ impl Records for Batch {
 #[derive(Debug, Default)]
 pub struct Writer {
     orders: VecDeque<Effect>,
-    cutting: Option<Cutting>,
-    last_cut: Option<Cut>,
+    in_progress: Option<RunningCheckpoint>,
+    last_checkpoint: Option<Checkpoint>,
     /// The manifest of the new store, and whether the old records are set aside.
-    to_clear: Option<(Note, bool)>,
+    to_clear: Option<(Manifest, bool)>,
     /// The compaction in progress, and its first entry.
-    rewrite: Option<(Rewrite, usize)>,
+    compaction: Option<(Compaction, usize)>,
     has_records: bool,
-    stocks: Vec<Stock>,
+    recovered: Vec<RecoveredRecords>,
     /// The recovered records of each previous store.
-    previous: Vec<Vec<Stock>>,
+    previous: Vec<Vec<RecoveredRecords>>,
     is_busy: bool,
 }
 
 impl Writer {
     /// Whether a checkpoint is in progress.
-    pub fn is_cutting(&self) -> bool {
-        self.cutting.is_some()
+    pub fn is_checkpointing(&self) -> bool {
+        self.in_progress.is_some()
     }
 }
 
 /// A checkpoint in progress.
 #[derive(Debug)]
-struct Cutting {
-    cut: Cut,
+struct RunningCheckpoint {
+    checkpoint: Checkpoint,
     began: u64,
     /// The shards that have begun the checkpoint, and the outcome of each that has finished.
-    shards: BTreeMap<usize, Option<CutEnd>>,
+    shards: BTreeMap<usize, Option<CheckpointEnd>>,
     /// Whether the manifest is written, and only the fsync is left.
     is_noted: bool,
 }
@@ -191,7 +194,7 @@ impl Cluster {
             return;
         };
         match effect {
-            Effect::Read | Effect::Clear { .. } | Effect::Cut(_) => {
+            Effect::Read | Effect::Clear { .. } | Effect::Checkpoint(_) => {
                 process.writer.orders.push_back(effect);
                 if !std::mem::replace(&mut process.writer.is_busy, true) {
                     // The inputs that the membership gave the shards earlier arrive first.
@@ -204,18 +207,18 @@ impl Cluster {
                 has_memory,
                 off_disk,
             } => {
-                let mut stocks = std::mem::take(&mut process.writer.stocks);
-                stocks.retain(|_| has_disk);
-                stocks.resize(SHARDS, Stock::default());
+                let mut recovered = std::mem::take(&mut process.writer.recovered);
+                recovered.retain(|_| has_disk);
+                recovered.resize(SHARDS, RecoveredRecords::default());
                 let previous = std::mem::take(&mut process.writer.previous);
                 for previous in previous.into_iter().filter(|_| has_previous) {
-                    let both = stocks.iter_mut().zip(previous);
-                    both.for_each(|(stock, previous)| stock.merge(previous));
+                    let both = recovered.iter_mut().zip(previous);
+                    both.for_each(|(records, previous)| records.merge(previous));
                     self.count("previous stores merged");
                 }
-                for (at, stock) in stocks.into_iter().enumerate() {
-                    let stock = Box::new(stock.for_shard(&off_disk, has_memory));
-                    self.tell_shard(p, at, part::Input::Restore(stock));
+                for (at, records) in recovered.into_iter().enumerate() {
+                    let records = Box::new(records.for_shard(&off_disk, has_memory));
+                    self.tell_shard(p, at, part::Input::Restore(records));
                 }
                 self.count(match (has_disk, has_memory) {
                     (_, true) => "survivors that recover from disks",
@@ -224,7 +227,7 @@ impl Cluster {
                 });
             }
             Effect::Purged(epoch) => self.tell_shards(p, &part::Input::Purged(epoch)),
-            Effect::Sure(is_on_disk) => process.sure = Some(is_on_disk),
+            Effect::Durable(is_on_disk) => process.is_durable = Some(is_on_disk),
             Effect::Stalled => {
                 let disk = self.disks.entry(process.place);
                 disk.and_modify(|disk| disk.has_refused = true);
@@ -242,8 +245,8 @@ impl Cluster {
             return;
         };
         let place = process.place;
-        let answer = match process.writer.cutting.is_some() {
-            true => self.go_on_cutting(p, place),
+        let answer = match process.writer.in_progress.is_some() {
+            true => self.continue_checkpoint(p, place),
             false => match process.writer.orders.pop_front() {
                 Some(order) => self.begin_order(p, place, order),
                 None => return process.writer.is_busy = false,
@@ -265,13 +268,18 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let (place, last) = (process.place, process.writer.last_cut.take());
-        let Some(mut cut) = last else { return };
-        let noted = self.disks[&place].note().map_or(0, |note| note.changes);
-        (cut.number, cut.note.changes) = (cut.number + 1, cut.note.changes.max(noted));
-        let mut answer = self.begin_order(p, place, Effect::Cut(Box::new(cut)));
+        let (place, last) = (process.place, process.writer.last_checkpoint.take());
+        let Some(mut checkpoint) = last else { return };
+        let noted = self.disks[&place]
+            .manifest()
+            .map_or(0, |manifest| manifest.changes);
+        (checkpoint.number, checkpoint.manifest.changes) = (
+            checkpoint.number + 1,
+            checkpoint.manifest.changes.max(noted),
+        );
+        let mut answer = self.begin_order(p, place, Effect::Checkpoint(Box::new(checkpoint)));
         while answer.is_none() {
-            answer = self.go_on_cutting(p, place);
+            answer = self.continue_checkpoint(p, place);
         }
     }
 
@@ -280,37 +288,43 @@ impl Cluster {
             &mut self.processes.get_mut(&p)?.writer,
             self.disks.get_mut(&place)?,
         );
-        if let Effect::Clear { note, sets_aside } = &order {
+        if let Effect::Clear {
+            manifest,
+            sets_aside,
+        } = &order
+        {
             let was_aside = writer.to_clear.as_ref().is_some_and(|(_, it)| *it);
-            writer.to_clear = Some(((**note).clone(), *sets_aside || was_aside));
+            writer.to_clear = Some(((**manifest).clone(), *sets_aside || was_aside));
         }
-        if let Some((note, sets_aside)) = writer.to_clear.take_if(|_| !disk.is_full) {
-            disk.replace(note, sets_aside);
-            writer.rewrite = None;
+        if let Some((manifest, sets_aside)) = writer.to_clear.take_if(|_| !disk.is_full) {
+            disk.replace(manifest, sets_aside);
+            writer.compaction = None;
         }
         if matches!(order, Effect::Read) {
             disk.synced = disk.log.len();
             // A full disk still has the old store, and is read as if that were replaced.
             let mut read = disk.clone();
-            if let Some((note, _)) = writer.to_clear.clone() {
-                read.replace(note, false);
+            if let Some((manifest, _)) = writer.to_clear.clone() {
+                read.replace(manifest, false);
                 read.has_refused = true;
             }
-            writer.stocks = stocks(&read.log);
-            writer.previous = read.previous.iter().map(|log| stocks(log)).collect();
+            writer.recovered = recovered(&read.log);
+            writer.previous = read.previous.iter().map(|log| recovered(log)).collect();
             return Some(Input::Read(Some(Box::new(read.found()))));
         }
-        let Effect::Cut(cut) = order else { return None };
-        writer.last_cut = Some((*cut).clone());
+        let Effect::Checkpoint(checkpoint) = order else {
+            return None;
+        };
+        writer.last_checkpoint = Some((*checkpoint).clone());
         if disk.is_full {
             disk.has_refused = true;
             return Some(Input::NotWritten);
         }
-        if writer.rewrite.is_none() && disk.log.len() >= REWRITE_AT {
-            writer.rewrite = Some((Rewrite::begin(cut.number, false), disk.log.len()));
+        if writer.compaction.is_none() && disk.log.len() >= COMPACT_AT {
+            writer.compaction = Some((Compaction::begin(checkpoint.number, false), disk.log.len()));
         }
-        writer.cutting = Some(Cutting {
-            cut: *cut,
+        writer.in_progress = Some(RunningCheckpoint {
+            checkpoint: *checkpoint,
             began: self.now,
             shards: BTreeMap::new(),
             is_noted: false,
@@ -319,45 +333,54 @@ impl Cluster {
     }
 
     /// Lets one shard fill one batch, or writes the manifest, or fsyncs.
-    fn go_on_cutting(&mut self, p: u64, place: Place) -> Option<Input> {
+    fn continue_checkpoint(&mut self, p: u64, place: Place) -> Option<Input> {
         let (process, disk) = (self.processes.get_mut(&p)?, self.disks.get_mut(&place)?);
         let writer = &mut process.writer;
-        let mut cutting = writer.cutting.take()?;
+        let mut in_progress = writer.in_progress.take()?;
         if disk.is_full {
             disk.has_refused = true;
             return Some(Input::NotWritten);
         }
-        let Cutting { cut, shards, .. } = &mut cutting;
+        let RunningCheckpoint {
+            checkpoint, shards, ..
+        } = &mut in_progress;
         if let Some(at) = (0..SHARDS).find(|at| shards.get(at).is_none_or(Option::is_none)) {
             let (shard, mut batch) = (&mut process.shards[at].shard, Batch(Vec::new()));
             if !shards.contains_key(&at) {
-                shard.begin_cut(cut, writer.rewrite.map(|(rewrite, _)| rewrite.walk()));
+                shard.begin_checkpoint(
+                    checkpoint,
+                    writer.compaction.map(|(compaction, _)| compaction.walk()),
+                );
             }
-            if !shard.engine().is_cutting(cut.number) {
+            if !shard.engine().is_checkpointing(checkpoint.number) {
                 return Some(Input::NotWritten);
             }
             shards.insert(at, shard.copy_next(&mut batch));
             writer.has_records |= !batch.0.is_empty();
             disk.log.append(&mut batch.0);
-            writer.cutting = Some(cutting);
+            writer.in_progress = Some(in_progress);
             return None;
         }
-        let ends: Vec<CutEnd> = shards.values().flatten().copied().collect();
+        let ends: Vec<CheckpointEnd> = shards.values().flatten().copied().collect();
         let holds = ends.iter().any(|end| end.oldest_held.is_some());
-        let written = cut.written(writer.has_records, holds);
-        if !std::mem::replace(&mut cutting.is_noted, true) {
-            disk.log.push(Entry::Note(written.note));
-            writer.cutting = Some(cutting);
+        let written = checkpoint.written(writer.has_records, holds);
+        if !std::mem::replace(&mut in_progress.is_noted, true) {
+            disk.log.push(Entry::Manifest(written.manifest));
+            writer.in_progress = Some(in_progress);
             return None;
         }
         disk.has_refused = false;
         disk.previous
-            .retain(|_| !written.note.supersedes_previous());
-        let has_ended =
-            |(rewrite, _): &mut (Rewrite, usize)| rewrite.ends_with(cutting.cut.number, &ends);
-        let rewritten = writer.rewrite.take_if(has_ended);
+            .retain(|_| !written.manifest.supersedes_previous());
+        let has_ended = |(compaction, _): &mut (Compaction, usize)| {
+            compaction.ends_with(in_progress.checkpoint.number, &ends)
+        };
+        let rewritten = writer.compaction.take_if(has_ended);
         disk.log.drain(..rewritten.map_or(0, |(_, first)| first));
-        (disk.synced, disk.complete) = (disk.log.len(), (cutting.cut.life, cutting.began));
+        (disk.synced, disk.complete) = (
+            disk.log.len(),
+            (in_progress.checkpoint.life, in_progress.began),
+        );
         writer.has_records = false;
         if rewritten.is_some() {
             self.count("compactions");

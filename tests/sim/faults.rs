@@ -52,7 +52,7 @@ impl Cluster {
             }
             25..=39 => self.drop_links(),
             40..=54 => self.isolate(),
-            55..=64 => self.cut_pair(),
+            55..=64 => self.partition_pair(),
             65..=73 => self.pause(),
             74..=78 => self.slow_down(),
             79..=82 => self.slow_node(),
@@ -200,7 +200,7 @@ impl Cluster {
         let others = places.into_iter().filter(|place| *place != survivor);
         let others: Vec<Place> = others.collect();
         let both = |other: &Place| [(survivor, *other), (*other, survivor)];
-        self.cut(others.iter().flat_map(both).collect());
+        self.partition(others.iter().flat_map(both).collect());
         for place in others {
             let Some(process) = self.at(place) else {
                 continue;
@@ -226,14 +226,14 @@ impl Cluster {
         self.processes.values().map(|p| p.place).collect()
     }
 
-    fn cut(&mut self, pairs: Vec<(Place, Place)>) {
+    fn partition(&mut self, pairs: Vec<(Place, Place)>) {
         self.count("partitions");
-        self.note_fault(|| format!("partition {pairs:?}"));
+        self.log_fault(|| format!("partition {pairs:?}"));
         for (a, b) in &pairs {
-            self.network.cut(*a, *b);
+            self.network.partition(*a, *b);
         }
         let delay = self.dice.between(200, 8_000);
-        self.after(delay, Event::Mend(Mend::Cuts(pairs)));
+        self.after(delay, Event::Mend(Mend::Partition(pairs)));
     }
 
     /// Partitions some nodes from the others.
@@ -256,11 +256,11 @@ impl Cluster {
             .filter(|(_, way)| ways & way != 0)
             .map(|(pair, _)| pair)
             .collect();
-        self.cut(pairs);
+        self.partition(pairs);
     }
 
     /// Partitions two nodes from each other, in both directions or in one.
-    fn cut_pair(&mut self) {
+    fn partition_pair(&mut self) {
         let places = self.places();
         let (Some(a), Some(b)) = (self.dice.pick(&places), self.dice.pick(&places)) else {
             return;
@@ -271,7 +271,7 @@ impl Cluster {
             } else {
                 vec![(a, b), (b, a)]
             };
-            self.cut(pairs);
+            self.partition(pairs);
         }
     }
 
@@ -287,7 +287,7 @@ impl Cluster {
         if let Some(process) = self.processes.get_mut(&p) {
             process.paused_until = until;
             let id = process.id().clone();
-            self.note_fault(|| format!("{id} is paused for {time} ms"));
+            self.log_fault(|| format!("{id} is paused for {time} ms"));
         }
     }
 
@@ -298,7 +298,7 @@ impl Cluster {
             return;
         };
         self.count("slow nodes");
-        self.note_fault(|| format!("process {p} is slow by {latency} ms"));
+        self.log_fault(|| format!("process {p} is slow by {latency} ms"));
         if let Some(process) = self.processes.get_mut(&p) {
             process.latency = latency;
         }
@@ -308,7 +308,7 @@ impl Cluster {
 
     fn slow_down(&mut self) {
         self.count("slow networks");
-        self.note_fault(|| "the network is slow".to_owned());
+        self.log_fault(|| "the network is slow".to_owned());
         self.network.weather.delay_max = self.dice.pick(&[20, 100, 400]).unwrap_or(20);
         let delay = self.dice.between(500, 5_000);
         self.after(delay, Event::Mend(Mend::Calm));
@@ -356,8 +356,8 @@ impl Cluster {
 
     pub fn mend(&mut self, mend: Mend) {
         match mend {
-            Mend::Cuts(pairs) => {
-                self.note_fault(|| format!("heal {pairs:?}"));
+            Mend::Partition(pairs) => {
+                self.log_fault(|| format!("heal {pairs:?}"));
                 for (a, b) in pairs {
                     for arrival in self.network.heal(a, b) {
                         self.after(1, Event::Arrive(arrival));
@@ -376,7 +376,7 @@ impl Cluster {
                     self.forget(&name);
                 }
             }
-            Mend::ForgetFolder(name) => {
+            Mend::ForgetStore(name) => {
                 let is_awaited = |p: &Process| p.members.waiting_for().contains(&name);
                 if self.processes.values().any(is_awaited) {
                     self.forget(&name);

@@ -27,8 +27,8 @@ const LATE: u64 = 15_000;
 /// A cluster with disks, and its clients.
 pub struct Run {
     pub cluster: Cluster,
-    pub harms_folders: bool,
-    pub swaps_folders: bool,
+    pub harms_stores: bool,
+    pub swaps_stores: bool,
     /// An earlier state of each store, and of each membership record, which is not fsynced.
     pub copies: BTreeMap<Place, Disk>,
     pub files: BTreeMap<Place, Memory>,
@@ -66,7 +66,7 @@ enum Doing {
     Pauses(u64),
     Waits(Asked),
     /// The client waits until that process reports that the state it has read is durable.
-    MakesSure(u64, Seen),
+    AwaitsDurable(u64, Seen),
 }
 
 struct Asked {
@@ -100,8 +100,8 @@ impl Run {
         (plan.gentle, plan.blanks_for) = (false, 10);
         Self {
             cluster,
-            harms_folders: false,
-            swaps_folders: false,
+            harms_stores: false,
+            swaps_stores: false,
             copies: BTreeMap::new(),
             files: BTreeMap::new(),
             mends: Vec::new(),
@@ -115,7 +115,7 @@ impl Run {
     pub fn form(&mut self) -> Result<(), String> {
         let cluster = &mut self.cluster;
         let plan = cluster.plan.clone();
-        cluster.note(|| format!("{plan:?}"));
+        cluster.log(|| format!("{plan:?}"));
         (0..plan.nodes).for_each(|place| _ = cluster.boot(place));
         wait(cluster, 60_000, "the cluster does not form", |it| {
             it.is_healed()
@@ -128,7 +128,7 @@ impl Run {
     /// or an operator has acted before.
     pub fn heal(&mut self) -> Result<(), String> {
         let cluster = &mut self.cluster;
-        cluster.note_fault(|| "all faults end".to_owned());
+        cluster.log_fault(|| "all faults end".to_owned());
         self.mends.clear();
         let disks = cluster.disks.values_mut();
         disks.for_each(|disk| (disk.is_full, disk.lag) = (false, 5));
@@ -227,7 +227,7 @@ impl Run {
             // The clock of a node may be fast.
             cluster.is_harmed = cluster.now - self.whole_at >= limit.0 * 4 / 5;
         }
-        self.note_written();
+        self.report_written();
         Ok(())
     }
 
@@ -239,9 +239,9 @@ impl Run {
         self.clients[at].doing = match doing {
             Doing::Pauses(until) if until <= cluster.now => self.ask(at),
             Doing::Waits(asked) => self.look_at(at, asked),
-            Doing::MakesSure(p, seen) => {
-                match cluster.processes.get_mut(&p).map(|it| it.sure.take()) {
-                    Some(None) => Some(Doing::MakesSure(p, seen)),
+            Doing::AwaitsDurable(p, seen) => {
+                match cluster.processes.get_mut(&p).map(|it| it.is_durable.take()) {
+                    Some(None) => Some(Doing::AwaitsDurable(p, seen)),
                     Some(Some(true)) => {
                         cluster.count("durable answers");
                         cluster.books.on_disk.is_written(seen);
@@ -281,15 +281,15 @@ impl Run {
     }
 
     fn look_at(&mut self, at: usize, asked: Asked) -> Option<Doing> {
-        let is_free = |client: &Client| !matches!(client.doing, Doing::MakesSure(..));
+        let is_free = |client: &Client| !matches!(client.doing, Doing::AwaitsDurable(..));
         // A node with a memory budget needs its single durability wait for itself.
-        let may_make_sure = !self.swaps_folders
+        let may_await_durable = !self.swaps_stores
             && !self.cluster.plan.has_budgets
             && self.clients.iter().all(is_free);
         let (cluster, client) = (&mut self.cluster, &mut self.clients[at]);
         let Some(counted) = cluster.clients.probes[&asked.token].clone() else {
             if cluster.clients.unavailable.remove(&asked.token) {
-                cluster.note(|| format!("client {at}: operation {} is unavailable", asked.call.op));
+                cluster.log(|| format!("client {at}: operation {} is unavailable", asked.call.op));
                 cluster.count("calls of unavailable keys");
                 cluster.books.on_disk.is_rejected(at, asked.call.op);
                 client.reads_next = !asked.call.is_read;
@@ -338,7 +338,7 @@ impl Run {
             log: counted.log,
             deleted: client.deleted.clone(),
         };
-        cluster.note(|| format!("client {at} reads {:?}", seen.log));
+        cluster.log(|| format!("client {at} reads {:?}", seen.log));
         cluster.count("reads");
         let verdict = cluster.books.on_disk.reads(&seen, cluster.is_harmed);
         cluster.books.judge(verdict);
@@ -362,16 +362,16 @@ impl Run {
                 changes: None,
             });
         }
-        (may_make_sure && cluster.dice.percent(30)).then(|| {
-            let sure = disks::Input::Sure { since: asked.epoch };
-            cluster.members(asked.process, members::Input::Disk(sure));
-            Doing::MakesSure(asked.process, seen)
+        (may_await_durable && cluster.dice.percent(30)).then(|| {
+            let durable = disks::Input::Durable { since: asked.epoch };
+            cluster.members(asked.process, members::Input::Disk(durable));
+            Doing::AwaitsDurable(asked.process, seen)
         })
     }
 
     /// Reports to the checker which states have reached their disks.
-    fn note_written(&mut self) {
-        let (cluster, swaps) = (&mut self.cluster, self.swaps_folders);
+    fn report_written(&mut self) {
+        let (cluster, swaps) = (&mut self.cluster, self.swaps_stores);
         let runs = |id: &NodeId| cluster.processes.values().any(|it| it.id() == id);
         self.unwritten
             .retain(|it| it.members.iter().all(|(_, id)| runs(id)));
@@ -388,29 +388,33 @@ impl Run {
 impl Unwritten {
     /// Whether all disks have the state, except those that the other nodes have given up. An old
     /// copy of a store is recognised only once the others have recorded that it had more changes.
-    fn is_written(&mut self, disks: &BTreeMap<Place, Disk>, swaps_folders: bool) -> bool {
+    fn is_written(&mut self, disks: &BTreeMap<Place, Disk>, swaps_stores: bool) -> bool {
         let members = &self.members;
-        let others_say = |id: &NodeId, holds: &dyn Fn(&disks::Seat) -> bool| {
+        let others_say = |id: &NodeId, holds: &dyn Fn(&disks::MemberEntry) -> bool| {
             let mut others = members.iter().filter(|(_, other)| other != id);
             others.all(|(place, _)| {
-                let mut seats = disks[place].note().into_iter().flat_map(|note| &note.seats);
-                seats.any(|seat| seat.life == *id && holds(seat))
+                let mut entries = disks[place]
+                    .manifest()
+                    .into_iter()
+                    .flat_map(|manifest| &manifest.entries);
+                entries.any(|entry| entry.life == *id && holds(entry))
             })
         };
         let has_it = |(place, id): &(Place, NodeId)| {
             let (life, began) = disks[place].complete;
             life == id.incarnation && began > self.answered_at
-                || disks[place].is_full && others_say(id, &|seat| seat.was_given_up)
+                || disks[place].is_full && others_say(id, &|entry| entry.was_given_up)
         };
         if !members.iter().all(has_it) {
             return false;
         }
-        let changes = |(place, _): &(Place, NodeId)| disks[place].note().map_or(0, |it| it.changes);
+        let changes =
+            |(place, _): &(Place, NodeId)| disks[place].manifest().map_or(0, |it| it.changes);
         let changes = self
             .changes
             .get_or_insert_with(|| members.iter().map(changes).collect());
         let mut all = members.iter().zip(changes);
-        !swaps_folders || all.all(|((_, id), had)| others_say(id, &|seat| seat.changes >= *had))
+        !swaps_stores || all.all(|((_, id), had)| others_say(id, &|entry| entry.changes >= *had))
     }
 }
 

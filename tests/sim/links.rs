@@ -3,7 +3,7 @@
 use statekeeper::protocol::members::{self, Memory};
 use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
-use statekeeper::protocol::types::{FolderId, Hosts, Member, NodeId, NodeName};
+use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
 
 use super::cluster::{Cluster, Event};
 use super::disks::Disk;
@@ -30,9 +30,9 @@ impl Cluster {
         });
         let number = self.next_process;
         self.next_process += 1;
-        let (seed, offset) = (self.dice.roll(), self.dice.between(0, 100_000));
+        let (seed, offset) = (self.dice.next_u64(), self.dice.between(0, 100_000));
         let clock = (offset, self.plan.rate(&mut self.dice));
-        self.note(|| format!("boot {}", me.id));
+        self.log(|| format!("boot {}", me.id));
         if self.silent.remove(&place) {
             self.reset_links(place);
         }
@@ -48,9 +48,9 @@ impl Cluster {
         let mut process = Process::new(number, me, place, &memory, &self.plan, seed, clock);
         if self.plan.has_disks {
             let disk = self.disks.entry(place);
-            let folder = disk.or_insert_with(|| Disk::new(FolderId(seed))).open();
-            self.has_stalled |= folder.found.has_refused;
-            let mut members = process.members.with_folder(folder);
+            let store = disk.or_insert_with(|| Disk::new(StoreId(seed))).open();
+            self.has_stalled |= store.found.has_refused;
+            let mut members = process.members.with_store(store);
             members = members.with_patience(self.plan.store_timeout);
             if let Some(limit) = self.plan.give_up_after {
                 members = members.with_give_up_after(limit);
@@ -74,7 +74,7 @@ impl Cluster {
         // The process may have died just as it began a new incarnation, before that was recorded
         // here.
         self.lives.insert(process.place, process.id().incarnation);
-        self.note_fault(|| {
+        self.log_fault(|| {
             format!(
                 "kill {}{}",
                 process.id(),
@@ -287,9 +287,9 @@ impl Cluster {
         match payload {
             Payload::Control(msg) => {
                 if !matches!(msg, members::Msg::Ping { .. } | members::Msg::Pong(_)) {
-                    self.note(|| format!("{} <- {from}: {msg:?}", to.id));
+                    self.log(|| format!("{} <- {from}: {msg:?}", to.id));
                 }
-                self.note_leavers(to.process, &from, &msg);
+                self.record_leavers(to.process, &from, &msg);
                 self.members(to.process, members::Input::Message { from, msg });
             }
             Payload::Frame(frame) => self.take_in(to.process, &from, frame),

@@ -54,11 +54,11 @@ impl Cluster {
             self.tell_shards(p, &Input::Refuse);
         }
         self.members(p, members::Input::Tick);
-        self.note_sync(p);
+        self.check_sync(p);
     }
 
     /// Records the members that have handed over and left, according to a peer's message.
-    pub(super) fn note_leavers(&mut self, p: u64, from: &NodeId, msg: &members::Msg) {
+    pub(super) fn record_leavers(&mut self, p: u64, from: &NodeId, msg: &members::Msg) {
         let left = match msg {
             members::Msg::Farewell {
                 handed_over: true, ..
@@ -123,7 +123,7 @@ impl Cluster {
                 let left: Vec<NodeId> = left.cloned().collect();
                 process.leavers.retain(|id| view.contains(id));
                 let id = process.id().clone();
-                self.note(|| {
+                self.log(|| {
                     let names: Vec<String> = view.ids().map(NodeId::to_string).collect();
                     format!(
                         "{id} installs {} of {} {names:?} leaving {:?} {:?}",
@@ -156,7 +156,7 @@ impl Cluster {
             }
             members::Effect::Founded { former } => {
                 let (id, line) = (process.id().clone(), process.members.view().cluster);
-                self.note(|| format!("{id} bootstraps {line} after {former:?}"));
+                self.log(|| format!("{id} bootstraps {line} after {former:?}"));
                 self.count("clusters bootstrapped");
                 if let Some(before) = self.books.line.replace(line) {
                     // No store of the former cluster is left, so the new one has no open loss to report.
@@ -213,7 +213,7 @@ impl Cluster {
                     .find(|id| id.name == me.id.name)
                     .cloned();
                 let place = process.place;
-                self.note(|| {
+                self.log(|| {
                     format!(
                         "{} starts over as {}",
                         gone.clone().unwrap_or(me.id.clone()),
@@ -230,12 +230,12 @@ impl Cluster {
             }
             members::Effect::Answer { token, result } => {
                 let id = process.id().clone();
-                self.note(|| format!("{id} answers its operator {token}: {result:?}"));
+                self.log(|| format!("{id} answers its operator {token}: {result:?}"));
             }
             members::Effect::Left => {
                 let handed_over = process.is_whole();
                 let id = process.id().clone();
-                self.note(|| format!("{id} has left, everything handed over: {handed_over}"));
+                self.log(|| format!("{id} has left, everything handed over: {handed_over}"));
                 self.count("nodes left");
                 self.books.losses.left(&id, handed_over);
                 self.after(0, Event::Depart(p));
@@ -246,7 +246,7 @@ impl Cluster {
             }
             members::Effect::PossibleLoss { epoch, nodes } => {
                 let id = process.id().clone();
-                self.note(|| format!("{id}: possible loss in {epoch}: {nodes:?}"));
+                self.log(|| format!("{id}: possible loss in {epoch}: {nodes:?}"));
                 self.count("possible losses reported");
                 let view = self.processes[&p].members.view().clone();
                 // See `Install`: what the node witnessed in later views says nothing about the view
@@ -320,7 +320,7 @@ impl Cluster {
     }
 
     /// Reports to the checker if a sync has completed, which no node could know.
-    pub(super) fn note_sync(&mut self, p: u64) {
+    pub(super) fn check_sync(&mut self, p: u64) {
         let Some(process) = self.processes.get(&p) else {
             return;
         };

@@ -80,7 +80,7 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
         let may_wait = cluster.plan.on_possible_loss == OnPossibleLoss::Refuse;
         let most = ADMISSION_MAX * if may_wait || has_faults { 5 } else { 1 };
         wait(cluster, most, "a degraded cluster admits nobody", is_in)?;
-        let is_early = cluster.note_admission(place);
+        let is_early = cluster.count_admission(place);
         let pause = cluster.dice.between(0, 3_000);
         cluster.run_until(cluster.now + pause);
         if is_early && cluster.is_healed() {
@@ -127,7 +127,7 @@ fn play_with_disks(run: &mut Run) -> Result<(), String> {
         pass(run, 4_000)?;
         let place = run.cluster.replace(lost);
         run.pass_until(ADMISSION_MAX, |it| it.has_admitted(place))?;
-        let is_early = run.cluster.note_admission(place);
+        let is_early = run.cluster.count_admission(place);
         has_replaced_store |= is_early && place == lost;
         if run.cluster.dice.percent(30) {
             let until = run.cluster.now + 4_000;
@@ -135,7 +135,7 @@ fn play_with_disks(run: &mut Run) -> Result<(), String> {
         }
         pass(run, 3_000)?;
         if run.cluster.dice.percent(20) {
-            run.cut_power();
+            run.lose_power();
             pass(run, 8_000)?;
         }
     }
@@ -158,7 +158,7 @@ impl Process {
 impl Cluster {
     /// Limits the memory of most nodes to barely more than they use.
     fn fill_up(&mut self) {
-        self.note_fault(|| "the memory is full".to_owned());
+        self.log_fault(|| "the memory is full".to_owned());
         for process in self.processes.values() {
             let more = self.dice.pick(&[0, 0, 0, 1, KEYS]).unwrap_or_default();
             self.budgets.insert(process.place, process.records() + more);
@@ -170,11 +170,11 @@ impl Cluster {
         let running = Vec::from_iter(self.processes.keys().copied());
         let p = self.dice.pick(&running)?;
         let (id, place) = (self.processes[&p].id().clone(), self.processes[&p].place);
-        let (loses_power, dice) = (self.dice.percent(30), self.dice.roll());
+        let (loses_power, dice) = (self.dice.percent(30), self.dice.next_u64());
         self.kill(p, loses_power);
         self.books.losses.gone(&id);
         if let Some(disk) = self.disks.get_mut(&place).filter(|_| loses_power) {
-            disk.cut_power(dice);
+            disk.lose_power(dice);
         }
         self.after(1_000_000, Event::Mend(Mend::Boot(place)));
         Some(place)
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Returns whether the node at that place has joined a degraded cluster.
-    fn note_admission(&mut self, place: Place) -> bool {
+    fn count_admission(&mut self, place: Place) -> bool {
         let view = self.at(place).map(|it| it.members.view());
         let is_early = view.is_some_and(|it| !it.vanished().is_empty());
         if is_early {
@@ -258,11 +258,11 @@ impl Cluster {
             return;
         };
         let pressure = &mut process.pressure;
-        let is_on_disk = process.sure.take();
+        let is_on_disk = process.is_durable.take();
         if self.plan.has_disks && is_on_disk != Some(true) {
             pressure.awaits_disks.take_if(|_| is_on_disk.is_some());
             if pressure.awaits_disks.replace(since) != Some(since) {
-                self.members(p, members::Input::Disk(disks::Input::Sure { since }));
+                self.members(p, members::Input::Disk(disks::Input::Durable { since }));
             }
             return;
         }

@@ -164,7 +164,7 @@ pub struct Network {
     links: BTreeMap<LinkId, Link>,
     next: LinkId,
     /// The directed pairs of places that are partitioned.
-    cuts: BTreeSet<(Place, Place)>,
+    partitions: BTreeSet<(Place, Place)>,
     pub weather: Weather,
     /// When the last message sent so far arrives, not counting duplicates.
     busy_until: u64,
@@ -175,23 +175,23 @@ impl Network {
         Self {
             links: BTreeMap::new(),
             next: 1,
-            cuts: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             weather: Weather::CALM,
             busy_until: 0,
         }
     }
 
-    pub fn is_cut(&self, from: Place, to: Place) -> bool {
-        self.cuts.contains(&(from, to))
+    pub fn is_partitioned(&self, from: Place, to: Place) -> bool {
+        self.partitions.contains(&(from, to))
     }
 
     /// Whether the two places reach each other.
     pub fn is_open(&self, a: Place, b: Place) -> bool {
-        !self.is_cut(a, b) && !self.is_cut(b, a)
+        !self.is_partitioned(a, b) && !self.is_partitioned(b, a)
     }
 
     pub fn is_whole(&self) -> bool {
-        self.cuts.is_empty()
+        self.partitions.is_empty()
     }
 
     /// Whether each message arrives promptly, with no slow one ahead of it.
@@ -206,13 +206,13 @@ impl Network {
         self.links.contains_key(&link)
     }
 
-    pub fn cut(&mut self, from: Place, to: Place) {
-        self.cuts.insert((from, to));
+    pub fn partition(&mut self, from: Place, to: Place) {
+        self.partitions.insert((from, to));
     }
 
     /// Heals a partition. Returns the messages that it held up, which arrive now.
     pub fn heal(&mut self, from: Place, to: Place) -> Vec<Arrival> {
-        self.cuts.remove(&(from, to));
+        self.partitions.remove(&(from, to));
         let mut freed = Vec::new();
         for (id, link) in &mut self.links {
             for end in 0..2 {
@@ -229,8 +229,8 @@ impl Network {
         freed
     }
 
-    pub fn cuts(&self) -> Vec<(Place, Place)> {
-        self.cuts.iter().copied().collect()
+    pub fn partitions(&self) -> Vec<(Place, Place)> {
+        self.partitions.iter().copied().collect()
     }
 
     pub fn connect(&mut self, a: End, b: End) -> LinkId {
@@ -325,7 +325,7 @@ impl Network {
         let Arrival { link, end, payload } = arrival;
         let link = self.links.get_mut(&link)?;
         let (to, from) = (&link.ends[end], &link.ends[1 - end]);
-        if self.cuts.contains(&(from.place, to.place)) || !link.stalled[end].is_empty() {
+        if self.partitions.contains(&(from.place, to.place)) || !link.stalled[end].is_empty() {
             link.stalled[end].push_back(payload);
             return None;
         }

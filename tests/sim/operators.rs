@@ -35,7 +35,7 @@ impl Cluster {
         process.leaving = Leaving::Quiescing(ALL);
         let id = process.id().clone();
         self.disturb();
-        self.note(|| format!("{id} is asked to leave"));
+        self.log(|| format!("{id} is asked to leave"));
         self.tell_shards(p, &Input::Quiesce);
         self.after(
             5_000,
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     pub fn forget(&mut self, name: &NodeName) {
-        self.note(|| format!("forget {name}"));
+        self.log(|| format!("forget {name}"));
         self.is_harmed |= !self.misses_replaced_store;
         let all: Vec<u64> = self.processes.keys().copied().collect();
         for p in all {
@@ -59,7 +59,7 @@ impl Cluster {
     /// Accepts the possible losses at that process.
     pub fn accept_loss(&mut self, p: u64) {
         self.count("losses accepted");
-        self.note(|| format!("the operator accepts the loss at process {p}"));
+        self.log(|| format!("the operator accepts the loss at process {p}"));
         self.books.losses.is_accepted = true;
         self.is_harmed |= !self.misses_replaced_store;
         self.books.on_disk.accepted_at = Some(self.now);
@@ -102,8 +102,8 @@ impl Cluster {
         for event in mends.into_values() {
             self.happen(event);
         }
-        for pair in self.network.cuts() {
-            self.mend(Mend::Cuts(vec![pair]));
+        for pair in self.network.partitions() {
+            self.mend(Mend::Partition(vec![pair]));
         }
         self.network.weather = Weather::CALM;
         for process in self.processes.values_mut() {

@@ -119,7 +119,7 @@ impl Outages {
     fn lose_one_for_good(&mut self) -> Result<(), String> {
         let is_durable = |cluster: &Cluster| {
             let epoch = cluster.latest().map(|it| it.members.view().epoch);
-            let mut bases = cluster.disks.values().map(|it| Some(it.note()?.base));
+            let mut bases = cluster.disks.values().map(|it| Some(it.manifest()?.base));
             is_whole(cluster) && bases.all(|base| base == epoch)
         };
         self.run.pass_until(20_000, is_durable)?;
@@ -167,7 +167,7 @@ impl Outages {
         self.run.idle(1_500, |_| false)?;
         self.run.cluster.someone_comes();
         if self.run.cluster.dice.percent(50) {
-            self.run.cut_power();
+            self.run.lose_power();
         }
         self.run.heal()?;
         let cluster = &mut self.run.cluster;
@@ -224,7 +224,7 @@ impl Outages {
         self.returns.push((until, place));
         match cluster.dice.between(0, 4) {
             0 => {
-                cluster.note_fault(|| format!("the node at {place} is paused until {until}"));
+                cluster.log_fault(|| format!("the node at {place} is paused until {until}"));
                 let there = cluster
                     .processes
                     .values_mut()
@@ -232,11 +232,13 @@ impl Outages {
                 there.for_each(|it| it.paused_until = until);
             }
             1 => {
-                cluster.note_fault(|| format!("the node at {place} is partitioned until {until}"));
+                cluster.log_fault(|| format!("the node at {place} is partitioned until {until}"));
                 let others = (0..PLACES).filter(|other| *other != place);
                 let pairs = Vec::from_iter(others.flat_map(|it| [(place, it), (it, place)]));
-                pairs.iter().for_each(|(a, b)| cluster.network.cut(*a, *b));
-                cluster.after(time, Event::Mend(Mend::Cuts(pairs)));
+                pairs
+                    .iter()
+                    .for_each(|(a, b)| cluster.network.partition(*a, *b));
+                cluster.after(time, Event::Mend(Mend::Partition(pairs)));
             }
             _ => self.kill(place),
         }
@@ -245,7 +247,7 @@ impl Outages {
     fn further_fault(&mut self) {
         match self.run.cluster.dice.between(0, 8) {
             0 | 1 => self.take_away(),
-            2 | 3 => self.run.cut_power(),
+            2 | 3 => self.run.lose_power(),
             4 => {
                 let until = self.run.cluster.now + 5_000;
                 let place = self.somebody().unwrap_or_default();
@@ -303,13 +305,13 @@ impl Outages {
         let Some(p) = cluster.at(place).map(|it| it.number) else {
             return;
         };
-        let (loses_power, dice) = (cluster.dice.percent(50), cluster.dice.roll());
+        let (loses_power, dice) = (cluster.dice.percent(50), cluster.dice.next_u64());
         cluster.kill(p, loses_power);
         if loses_power {
             cluster
                 .disks
                 .entry(place)
-                .and_modify(|it| it.cut_power(dice));
+                .and_modify(|it| it.lose_power(dice));
         }
     }
 

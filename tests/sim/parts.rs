@@ -306,7 +306,7 @@ impl Cluster {
                         complete,
                     },
                 );
-                self.note_sync(p);
+                self.check_sync(p);
             }
             Effect::Renew(epoch) => {
                 self.count("views wanted for tombstones");

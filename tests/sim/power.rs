@@ -3,7 +3,7 @@
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::OnPossibleLoss;
-use statekeeper::protocol::types::{FolderId, NodeId};
+use statekeeper::protocol::types::{NodeId, StoreId};
 
 use super::cluster::{Cluster, Event, Mend};
 use super::disks::Disk;
@@ -25,7 +25,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
         _ => OnPossibleLoss::Continue,
     };
     let mut run = Run::new(cluster, KEYS);
-    (run.harms_folders, run.swaps_folders) = (!seed.is_multiple_of(3), seed % 3 == 2);
+    (run.harms_stores, run.swaps_stores) = (!seed.is_multiple_of(3), seed % 3 == 2);
     let end = run.play();
     judged(run.cluster, end)
 }
@@ -49,20 +49,20 @@ impl Run {
         let place = cluster.dice.pick(&places).unwrap_or_default();
         let until = cluster.now + cluster.dice.between(500, 16_000);
         match cluster.dice.between(0, 10) {
-            0..=2 => self.cut_power(),
+            0..=2 => self.lose_power(),
             3 => {
                 // The power fails again while the nodes restart, or just after a view change.
                 let views = |cluster: &Cluster| cluster.counts.get("views installed").copied();
-                self.cut_power();
+                self.lose_power();
                 let wanted = views(&self.cluster).unwrap_or(0) + self.cluster.dice.between(1, 16);
                 self.pass_until(6_000, |cluster| views(cluster) >= Some(wanted))?;
                 let soon = self.cluster.dice.between(0, 200);
                 self.pass(soon)?;
-                self.cut_power();
+                self.lose_power();
             }
             4 | 5 => self.lag(place, until),
-            6 if self.harms_folders => {
-                cluster.note_fault(|| format!("the disk at {place} is full until {until}"));
+            6 if self.harms_stores => {
+                cluster.log_fault(|| format!("the disk at {place} is full until {until}"));
                 cluster.count("full disks");
                 cluster.is_harmed = true;
                 cluster
@@ -82,7 +82,7 @@ impl Run {
     /// The disk at that place is slow until then.
     pub(super) fn lag(&mut self, place: Place, until: u64) {
         let cluster = &mut self.cluster;
-        cluster.note_fault(|| format!("the disk at {place} lags until {until}"));
+        cluster.log_fault(|| format!("the disk at {place} lags until {until}"));
         cluster.disks.entry(place).and_modify(|disk| disk.lag = 250);
         cluster.books.on_disk.may_miss_changes(until);
         self.mends.push((until, place));
@@ -90,7 +90,7 @@ impl Run {
 
     /// A power loss: all nodes stop at once, and restart in any order. Meanwhile a store may be
     /// harmed.
-    pub(super) fn cut_power(&mut self) {
+    pub(super) fn lose_power(&mut self) {
         let cluster = &mut self.cluster;
         cluster.count("power losses");
         let running = Vec::from_iter(cluster.processes.values().map(|p| (p.number, p.place)));
@@ -104,22 +104,22 @@ impl Run {
             }
         }
         for disk in cluster.disks.values_mut() {
-            disk.cut_power(cluster.dice.roll());
+            disk.lose_power(cluster.dice.next_u64());
         }
-        let harms = self.harms_folders && cluster.dice.percent(50);
+        let harms = self.harms_stores && cluster.dice.percent(50);
         let Some((_, place)) = cluster.dice.pick(&running).filter(|_| harms) else {
             return;
         };
-        let copy = self.copies.get(&place).filter(|_| self.swaps_folders);
+        let copy = self.copies.get(&place).filter(|_| self.swaps_stores);
         let (what, disk) = match copy {
             Some(copy) => ("stores swapped for old copies", copy.clone()),
-            None => ("stores lost", Disk::new(FolderId(cluster.dice.roll()))),
+            None => ("stores lost", Disk::new(StoreId(cluster.dice.next_u64()))),
         };
-        cluster.note_fault(|| format!("{what}: {place}"));
+        cluster.log_fault(|| format!("{what}: {place}"));
         cluster.count(what);
         cluster.is_harmed = true;
         cluster.disks.insert(place, disk);
         let name = NodeId::new(format!("n{place}@h"), 0).name;
-        cluster.after(2_500, Event::Mend(Mend::ForgetFolder(name)));
+        cluster.after(2_500, Event::Mend(Mend::ForgetStore(name)));
     }
 }

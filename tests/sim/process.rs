@@ -132,7 +132,7 @@ pub struct Process {
     pub doom: Option<u32>,
     pub writer: Writer,
     /// Whether the answer that a client has asked about is durable.
-    pub sure: Option<bool>,
+    pub is_durable: Option<bool>,
     pub pressure: Pressure,
 }
 
@@ -194,7 +194,7 @@ impl Process {
             is_noticed: false,
             doom: None,
             writer: Writer::default(),
-            sure: None,
+            is_durable: None,
             pressure: Pressure::default(),
         }
     }

@@ -64,7 +64,7 @@ pub fn play(cluster: &mut Cluster) -> Result<(), String> {
 /// Starts the nodes, and then the clients.
 pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     let plan = cluster.plan.clone();
-    cluster.note(|| format!("{plan:?}"));
+    cluster.log(|| format!("{plan:?}"));
     cluster.boot(0);
     for place in 1..cluster.plan.nodes {
         cluster.boot(place);
@@ -86,7 +86,7 @@ pub fn form(cluster: &mut Cluster) -> Result<(), String> {
 
 /// Ends all faults, and checks the run.
 pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
-    cluster.note_fault(|| "all faults end".to_owned());
+    cluster.log_fault(|| "all faults end".to_owned());
     cluster.mend_all();
     // Paused nodes resume, and the failure detector notices those that were silent for too long.
     cluster.run_until(cluster.now + 8_000);

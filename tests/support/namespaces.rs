@@ -57,7 +57,7 @@ impl Namespaces {
     }
 
     /// Unplugs a machine: its packets are dropped silently.
-    pub(crate) fn cut(&self, name: &str) {
+    pub(crate) fn unplug(&self, name: &str) {
         let port = port(name);
         self.switch
             .ip(&format!("link set {port} down"))
@@ -73,13 +73,13 @@ impl Namespaces {
     }
 
     /// Partitions two machines from each other. All others still reach both.
-    pub(crate) fn cut_between(&self, one: &str, other: &str) {
-        self.cut_from(one, other);
-        self.cut_from(other, one);
+    pub(crate) fn partition_between(&self, one: &str, other: &str) {
+        self.partition_from(one, other);
+        self.partition_from(other, one);
     }
 
     /// Blocks one direction: packets from `from` to `to` are dropped silently.
-    pub(crate) fn cut_from(&self, from: &str, to: &str) {
+    pub(crate) fn partition_from(&self, from: &str, to: &str) {
         // Send them to a MAC address that no machine has.
         let to = self.address(to);
         let entry = format!("neigh replace {to} lladdr 02:00:00:00:00:01 dev eth0 nud permanent");

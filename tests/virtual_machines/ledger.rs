@@ -90,7 +90,7 @@ impl Ledger {
             self.players.push(Player::default());
         }
         let picked = self.dice.between(0, self.idle.len() as u64) as usize;
-        let (at, id) = (self.idle.swap_remove(picked), self.dice.roll());
+        let (at, id) = (self.idle.swap_remove(picked), self.dice.next_u64());
         let player = &mut self.players[at];
         let line = if !player.rewards.is_empty() && self.dice.percent(8) {
             player.deletion = Some(Fate::Open);

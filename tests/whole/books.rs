@@ -12,7 +12,7 @@ use statekeeper::protocol::view::View;
 use super::world::*;
 
 impl World {
-    pub fn note(&mut self, msg: &members::Msg) {
+    pub fn observe(&mut self, msg: &members::Msg) {
         if let members::Msg::ViewIs { view, .. } = msg {
             self.decided(&view.clone());
         }

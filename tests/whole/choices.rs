@@ -19,7 +19,7 @@ pub enum Action {
     /// A guardian reports the crashed node's death to all nodes.
     Obituary,
     Restart(Place),
-    Cut(Place),
+    Partition(Place),
     Ask(Place),
     Connect(Place, Place),
     Forget(Place, Place),
@@ -40,7 +40,7 @@ impl Cfg {
             links: Default::default(),
             mail: Vec::new(),
             held: Default::default(),
-            cut: None,
+            partition: None,
             unwitnessed: None,
             budget: self.budget,
             disturbed: 0,
@@ -167,8 +167,8 @@ impl Model for Cfg {
             if b.crashes > 0 && self.reckless {
                 acts.extend(living().map(Action::Crash));
             }
-            if b.cuts > 0 && w.cut.is_none() && !w.lossy {
-                acts.extend(living().map(Action::Cut));
+            if b.partitions > 0 && w.partition.is_none() && !w.lossy {
+                acts.extend(living().map(Action::Partition));
             }
             if b.restarts > 0 {
                 let gone = |p: &Place| w.node(*p).is_none() && w.lives[*p] > 0;
@@ -231,10 +231,10 @@ impl Model for Cfg {
                 w.budget.restarts -= 1;
                 self.start(&mut w, at);
             }
-            Action::Cut(at) => {
-                w.budget.cuts -= 1;
+            Action::Partition(at) => {
+                w.budget.partitions -= 1;
                 w.lossy = true;
-                w.cut = Some((at, w.now + Millis(self.cut_ticks * TICK.0)));
+                w.partition = Some((at, w.now + Millis(self.partition_ticks * TICK.0)));
                 let id = w.node(at)?.members.me().id.clone();
                 let peers: Vec<_> = w.living().map(|(_, n)| n.members.me().id.clone()).collect();
                 peers.iter().for_each(|peer| w.hang_up(&id, peer));

@@ -62,7 +62,7 @@ impl Cfg {
         for effect in out {
             match effect {
                 members::Effect::Send { to, msg } => {
-                    w.note(&msg);
+                    w.observe(&msg);
                     w.send(&me, &to, false, Item::Control(msg));
                 }
                 // These nodes have no stores.
@@ -81,9 +81,9 @@ impl Cfg {
                 }
                 members::Effect::Identify { name, addr: _ } => {
                     let other = place_of(&name);
-                    let is_cut = w.is_cut(at) || w.is_cut(other);
+                    let is_partitioned = w.is_partitioned(at) || w.is_partitioned(other);
                     let peer = w.node(other).map(|n| n.members.me().clone());
-                    if let Some(peer) = peer.filter(|_| !is_cut) {
+                    if let Some(peer) = peer.filter(|_| !is_partitioned) {
                         self.members(w, at, members::Input::Answered { called: name, peer });
                     }
                 }
@@ -110,7 +110,7 @@ impl Cfg {
     fn dial(&self, w: &mut World, at: Place, other: Place) {
         if w.node(other).is_some() {
             w.connect(at, other);
-        } else if w.lives[other] > 0 && !w.is_cut(at) {
+        } else if w.lives[other] > 0 && !w.is_partitioned(at) {
             // Its host refuses the connection.
             let Member { id, addr, .. } = member(other, w.lives[other]);
             let refused = members::Input::DialRefused {
@@ -219,7 +219,7 @@ impl Cfg {
         w.ticks += 1;
         w.fresh = true;
         w.held.clear();
-        w.cut = w.cut.filter(|(_, until)| *until > w.now);
+        w.partition = w.partition.filter(|(_, until)| *until > w.now);
         for at in 0..PLACES {
             self.members(w, at, members::Input::Tick);
             // Only timers need the wall clock, and this actor sets none.
@@ -390,8 +390,8 @@ impl World {
             return;
         };
         let (x, y) = (x.members.me().clone(), y.members.me().clone());
-        let cut = self.is_cut(a) || self.is_cut(b);
-        if a == b || cut || !self.links.insert((x.id.clone(), y.id.clone())) {
+        let partitioned = self.is_partitioned(a) || self.is_partitioned(b);
+        if a == b || partitioned || !self.links.insert((x.id.clone(), y.id.clone())) {
             return;
         }
         self.links.insert((y.id.clone(), x.id.clone()));

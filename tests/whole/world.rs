@@ -119,8 +119,8 @@ pub struct Budget {
     /// A guardian witnesses a crash.
     pub obituaries: u8,
     pub restarts: u8,
-    /// A node is partitioned from all others, for [`Cfg::cut_ticks`].
-    pub cuts: u8,
+    /// A node is partitioned from all others, for [`Cfg::partition_ticks`].
+    pub partitions: u8,
     pub forgets: u8,
     pub leaves: u8,
     /// An idle actor is passivated.
@@ -148,7 +148,7 @@ pub struct Cfg {
     /// The length of a run, and the time allowed for recovery after the last disturbance.
     pub ticks: u8,
     pub heal_ticks: u8,
-    pub cut_ticks: u64,
+    pub partition_ticks: u64,
     pub planted: Planted,
 }
 
@@ -190,7 +190,7 @@ pub struct World {
     pub mail: Vec<(Lane, Item)>,
     /// The lanes that are stalled until the next tick.
     pub held: BTreeSet<Lane>,
-    pub cut: Option<(Place, Millis)>,
+    pub partition: Option<(Place, Millis)>,
     /// The crashed incarnation whose death no guardian has reported yet.
     pub unwitnessed: Option<NodeId>,
     pub budget: Budget,
@@ -218,8 +218,9 @@ impl World {
         self.node(place(id)).filter(|n| n.members.me().id == *id)
     }
 
-    pub fn is_cut(&self, place: Place) -> bool {
-        self.cut.is_some_and(|(cut, _)| cut == place)
+    pub fn is_partitioned(&self, place: Place) -> bool {
+        self.partition
+            .is_some_and(|(partition, _)| partition == place)
     }
 
     /// Whether every live node has the same view, a lease, and a complete barrier.

@@ -15,7 +15,7 @@ use crate::disk::{Contents, Entry, Error, read_store};
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
-use crate::protocol::engine::{SLOT_BYTES, Stock};
+use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
 
@@ -27,7 +27,7 @@ impl Thread {
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
         if self.clear().is_err() {
-            self.store.note_refusal(true);
+            self.store.set_refused(true);
         }
         let this_node = self
             .shards
@@ -47,11 +47,11 @@ impl Thread {
     /// Reads the current and the previous stores. A replacement that failed on the disk is treated
     /// as done.
     fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
-        let (mut stocks, mut previous) = (Stocks::new(), Stocks::new());
+        let (mut records, mut previous) = (RecordsByShard::new(), RecordsByShard::new());
         let mut contents = Contents::default();
         let dirs = match &self.to_clear {
-            Some((note, sets_aside)) => {
-                contents.found.note.clone_from(note);
+            Some((manifest, sets_aside)) => {
+                contents.found.manifest.clone_from(manifest);
                 contents.found.has_refused = true;
                 match sets_aside {
                     true => Vec::new(),
@@ -61,14 +61,14 @@ impl Thread {
             None => {
                 contents = self
                     .store
-                    .read(|entry| footprint.take(&mut stocks, entry))?;
-                footprint.end_store(&stocks);
+                    .read(|entry| footprint.take(&mut records, entry))?;
+                footprint.end_store(&records);
                 self.store.previous(false)?
             }
         };
         for dir in dirs {
             // A removal applies only to its own store.
-            let mut own = Stocks::new();
+            let mut own = RecordsByShard::new();
             let old = read_store(&dir, |entry| footprint.take(&mut own, entry))?;
             footprint.end_store(&own);
             if contents.add_previous(&old) {
@@ -81,7 +81,7 @@ impl Thread {
             }
         }
         self.logged.clone_from(&contents.damage);
-        Ok(Loaded::new(contents, stocks.0, previous.0))
+        Ok(Loaded::new(contents, records.0, previous.0))
     }
 }
 
@@ -125,38 +125,38 @@ impl<'a> Footprint<'a> {
         }
     }
 
-    /// Handles the next entry of a store. It goes into `stocks` while there is memory for it.
-    fn take(&mut self, stocks: &mut Stocks, entry: &Entry<'_>) {
+    /// Handles the next entry of a store. It goes into `records` while there is memory for it.
+    fn take(&mut self, records: &mut RecordsByShard, entry: &Entry<'_>) {
         let (kind, name, bytes) = match *entry {
             Entry::Record {
                 kind, name, data, ..
             } => (kind, name, SLOT_BYTES + data.len()),
             Entry::Removal { kind, name } => (kind, name, 0),
-            Entry::Note(_) => return,
+            Entry::Manifest(_) => return,
         };
         if self.overhead.is_some() {
             return KeyRef::read(kind, name)
                 .into_iter()
                 .for_each(|key| self.count(key.hash(), bytes));
         }
-        stocks.take(entry);
+        records.take(entry);
         self.unmeasured += bytes;
         if let Some((memory, budget)) = self.limit.filter(|_| self.unmeasured >= MEASURE_EVERY) {
             self.unmeasured = 0;
-            let counted = self.before + stocks.bytes();
+            let counted = self.before + records.bytes();
             let used = memory.resident().unwrap_or(counted);
             if used > budget / 100 * FILLED_MAX {
                 self.overhead = Some(used.saturating_sub(counted));
-                let stocks = std::mem::replace(stocks, Stocks::new()).0;
-                for (key, bytes) in stocks.into_iter().flat_map(Stock::into_sizes) {
+                let records = std::mem::replace(records, RecordsByShard::new()).0;
+                for (key, bytes) in records.into_iter().flat_map(RecoveredRecords::into_sizes) {
                     self.count(key.hash(), bytes);
                 }
             }
         }
     }
 
-    fn end_store(&mut self, stocks: &Stocks) {
-        self.before += stocks.bytes() + std::mem::take(&mut self.peak);
+    fn end_store(&mut self, records: &RecordsByShard) {
+        self.before += records.bytes() + std::mem::take(&mut self.peak);
         (self.sizes, self.counted) = (HashMap::new(), 0);
     }
 
@@ -183,11 +183,11 @@ impl<'a> Footprint<'a> {
 }
 
 /// The recovered records, indexed by shard.
-struct Stocks(Vec<Stock>);
+struct RecordsByShard(Vec<RecoveredRecords>);
 
-impl Stocks {
+impl RecordsByShard {
     fn new() -> Self {
-        Self(vec![Stock::default(); SHARDS])
+        Self(vec![RecoveredRecords::default(); SHARDS])
     }
 
     fn bytes(&self) -> u64 {
@@ -213,14 +213,14 @@ impl Stocks {
                     self.0[shard_of(key)].remove(&key.to_key());
                 }
             }
-            Entry::Note(_) => {}
+            Entry::Manifest(_) => {}
         }
     }
 
     /// Adds the records of another store. Of two copies, the newer one wins.
     fn merge(&mut self, other: Self) {
-        for (stock, other) in self.0.iter_mut().zip(other.0) {
-            stock.merge(other);
+        for (shard_records, other) in self.0.iter_mut().zip(other.0) {
+            shard_records.merge(other);
         }
     }
 }

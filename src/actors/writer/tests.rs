@@ -18,7 +18,7 @@ fn start(fault: &str) -> (TempDir, Writer, Arc<Inbox<ToMembers>>) {
     let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
     let mut store = Store::new(Place::take(data.path(), &node).unwrap(), Limit::DEFAULT);
     for (names, removed) in [(["a", "b"], "c"), (["a", "c"], "a")] {
-        store.replace(&Note::default(), false).unwrap();
+        store.replace(&Manifest::default(), false).unwrap();
         let mut batch = Batch::default();
         for name in names {
             batch.put(Kind(1), name, Epoch(3), 1, &[0x93; 40]);
@@ -28,7 +28,12 @@ fn start(fault: &str) -> (TempDir, Writer, Arc<Inbox<ToMembers>>) {
     }
     fs::write(store.place().dir().join("fault"), fault).unwrap();
     let inbox = Arc::new(Inbox::new());
-    let writer = Writer::start(node, (store, Note::default()), vec![], Arc::clone(&inbox));
+    let writer = Writer::start(
+        node,
+        (store, Manifest::default()),
+        vec![],
+        Arc::clone(&inbox),
+    );
     (data, writer.unwrap(), inbox)
 }
 
@@ -68,17 +73,20 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
         assert_eq!((loaded.servers[&Kind(1)], previous), (1, 2));
 
         for (sets_aside, expected) in [(false, 3), (true, 0)] {
-            let note = Box::new(Note {
+            let manifest = Box::new(Manifest {
                 changes: 9,
-                ..Note::default()
+                ..Manifest::default()
             });
-            writer.order(Order::Clear { note, sets_aside });
+            writer.order(Order::Clear {
+                manifest,
+                sets_aside,
+            });
             let (loaded, previous) = load(&writer, &inbox);
             let found = loaded.contents.found;
             assert_eq!((previous, found.previous.is_none()), (expected, sets_aside));
             assert!(loaded.servers.is_empty() && !found.has_records);
             let is_marked = data.path().join("a.disk/records/refused").exists();
-            assert_eq!((found.note.changes, found.has_refused), (9, is_marked));
+            assert_eq!((found.manifest.changes, found.has_refused), (9, is_marked));
             assert_eq!(is_marked, fault == "full");
         }
         let old = if fault == "full" { 1 } else { 2 };
@@ -90,11 +98,11 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
 #[cfg(debug_assertions)]
 fn a_stall_is_marked_while_the_writer_hangs() {
     let (data, writer, _) = start("slow");
-    writer.order(Order::Cut(Box::new(Cut {
+    writer.order(Order::Checkpoint(Box::new(Checkpoint {
         number: 1,
         life: 1,
         released: 0,
-        note: Note::default(),
+        manifest: Manifest::default(),
     })));
     writer.mark_stalled();
     let marker = data.path().join("a.disk/records/refused");

@@ -16,7 +16,7 @@ use statekeeper::{Node, NodeBuilder};
 use crate::erlang;
 use crate::itself;
 use crate::pasted::{self, is_blank};
-use crate::usage::{USAGES, notes, short_program, usage};
+use crate::usage::{USAGES, after_help, short_program, usage};
 use crate::values::{Delay, address, bytes, milliseconds, number};
 use crate::web::options::Options;
 
@@ -624,7 +624,7 @@ pub(crate) fn definition() -> Command {
     Args::command()
         .bin_name(short_program())
         .override_usage(usage())
-        .after_help(notes())
+        .after_help(after_help())
         .mut_subcommands(|task| {
             // The default usage would also list the options set by environment variables.
             let is_its = |usage: &&&str| usage.split(' ').next() == Some(task.get_name());
@@ -668,9 +668,9 @@ mod tests {
         assert_eq!(task("status a"), Some(status("a")));
         assert_eq!(task("status help"), Some(status("help")));
         assert_eq!(task("help"), Some(Task::Help { command: None }));
-        let folder = |line| parse(line).unwrap().data;
-        assert_eq!(folder("status --data /x"), Some("/x".into()));
-        assert_eq!(folder("--data /x status a"), Some("/x".into()));
+        let data_dir = |line| parse(line).unwrap().data;
+        assert_eq!(data_dir("status --data /x"), Some("/x".into()));
+        assert_eq!(data_dir("--data /x status a"), Some("/x".into()));
         assert!(complaint(parse("replay").unwrap_err()).contains("FILE"));
         assert_eq!(task("help@host"), None);
         assert_eq!(task("a --connect help,status"), None);

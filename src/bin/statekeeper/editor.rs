@@ -72,7 +72,7 @@ impl Editor {
         let empty = Arc::new(AtomicBool::new(true));
         lines.bind_sequence(
             KeyEvent::ctrl('C'),
-            EventHandler::Conditional(Box::new(NoteIfEmpty(Arc::clone(&empty)))),
+            EventHandler::Conditional(Box::new(RecordIfEmpty(Arc::clone(&empty)))),
         );
         let paused = Paused::default();
         lines.bind_sequence(
@@ -192,9 +192,9 @@ fn read(
 }
 
 /// Records at Ctrl-C whether the line was empty. The editor then handles the key as usual.
-struct NoteIfEmpty(Arc<AtomicBool>);
+struct RecordIfEmpty(Arc<AtomicBool>);
 
-impl ConditionalEventHandler for NoteIfEmpty {
+impl ConditionalEventHandler for RecordIfEmpty {
     fn handle(
         &self,
         _: &Event,

@@ -307,12 +307,12 @@ async fn start(
         // The value is how many milliseconds the node waits for a missing store if the others have
         // all records.
         Ok(ms) => builder
-            .play_power_cuts()
-            .wait_for_folders(Duration::from_millis(ms.context("STATEKEEPER_POWER_CUTS")?)),
+            .simulate_power_losses()
+            .wait_for_stores(Duration::from_millis(ms.context("STATEKEEPER_POWER_CUTS")?)),
         Err(_) => builder,
     };
-    players::set_sure(args.sure);
-    drill::victim::note_start(args);
+    players::set_durable(args.sure);
+    drill::victim::record_start(args);
     let node = builder.start().await?;
     // Count calls even without the HTTP API: another node's dashboard shows them, too.
     node.count_calls();

@@ -169,16 +169,16 @@ fn reward(state: &mut State, amount: &str) -> Result<i64, Refused> {
 }
 
 /// Whether changes are durable calls, which reply only after the fsync.
-static IS_SURE: AtomicBool = AtomicBool::new(false);
+static IS_DURABLE: AtomicBool = AtomicBool::new(false);
 
 /// Sets for the whole process whether rewards and deletions are durable calls.
-pub(crate) fn set_sure(is_sure: bool) {
-    IS_SURE.store(is_sure, Relaxed);
+pub(crate) fn set_durable(is_durable: bool) {
+    IS_DURABLE.store(is_durable, Relaxed);
 }
 
 /// Whether rewards and deletions are durable calls.
-pub(crate) fn is_sure() -> bool {
-    IS_SURE.load(Relaxed)
+pub(crate) fn is_durable() -> bool {
+    IS_DURABLE.load(Relaxed)
 }
 
 /// Prepares a player's handle for a change: sets the request id, and makes the call durable if
@@ -190,7 +190,7 @@ pub(crate) fn for_changes(
     if let Some(id) = id {
         player = player.with_id(id);
     }
-    match is_sure() {
+    match is_durable() {
         true => player.sure(),
         false => player,
     }

@@ -63,7 +63,7 @@ const EXAMPLES: [(&str, &str); 11] = [
     ),
 ];
 
-const NOTES: &str = "\
+const AFTER_HELP: &str = "\
 The shell's commands: type 'help' in it. RUST_LOG refines --log, for example RUST_LOG=statekeeper=debug.
 A node that is named like one of the commands above needs its host: help@HOST.
 Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command of a script failed; 65 bad arguments.";
@@ -98,8 +98,8 @@ pub(crate) fn usage() -> String {
 }
 
 /// What follows the options in `--help`.
-pub(crate) fn notes() -> String {
-    format!("Examples:\n{}\n\n{NOTES}", examples())
+pub(crate) fn after_help() -> String {
+    format!("Examples:\n{}\n\n{AFTER_HELP}", examples())
 }
 
 /// The examples, with their descriptions in an aligned column.

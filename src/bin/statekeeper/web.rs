@@ -112,7 +112,7 @@ impl Door {
             None => (token.as_str().to_owned(), token.as_str().to_owned()),
         };
         let mut http = Http::new(node, token).rate_max(self.options.rate_max);
-        http = match players::is_sure() {
+        http = match players::is_durable() {
             true => http.expose_sure::<Player>(),
             false => http.expose::<Player>(),
         };

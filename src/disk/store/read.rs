@@ -45,13 +45,13 @@ impl Contents {
     pub(crate) fn add_previous(&mut self, previous: &Self) -> bool {
         let (found, old) = (&mut self.found, &previous.found);
         // Damage may have destroyed all manifests of a store.
-        let marks = found.note.mark().zip(old.note.mark());
+        let marks = found.manifest.mark().zip(old.manifest.mark());
         if !old.has_records || marks.is_some_and(|(new, old)| new.cluster != old.cluster) {
             return false;
         }
         let purged = match old.is_damaged {
             true => Epoch(0),
-            false => old.note.purged,
+            false => old.manifest.purged,
         };
         found.previous = Some(found.previous.map_or(purged, |least| least.min(purged)));
         found.generation = found.generation.max(old.generation);
@@ -184,7 +184,7 @@ fn one(
             Entry::Record { gen_, .. } => {
                 (found.generation, found.has_records) = (found.generation.max(gen_), true);
             }
-            Entry::Note(note) => found.note = growing::read(note).ok()?,
+            Entry::Manifest(manifest) => found.manifest = growing::read(manifest).ok()?,
             Entry::Removal { .. } => {}
         }
         take(entry);

@@ -25,7 +25,7 @@ use crate::disk::error::{Error, at};
 use crate::disk::file::{self, FRAME_LEN, HEAD_LEN, Head};
 use crate::disk::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::disk::newest::Newest;
-use crate::protocol::disks::Note;
+use crate::protocol::disks::Manifest;
 
 const NEW: &str = "records.new";
 
@@ -38,10 +38,14 @@ impl Store {
     ///
     /// # Errors
     /// No record was deleted. If the new store could not be written, the old one is unchanged.
-    pub(crate) fn replace(&mut self, note: &Note, sets_aside: bool) -> Result<Vec<PathBuf>, Error> {
+    pub(crate) fn replace(
+        &mut self,
+        manifest: &Manifest,
+        sets_aside: bool,
+    ) -> Result<Vec<PathBuf>, Error> {
         self.place.keep()?;
         let new = self.place.dir().join(NEW);
-        let (file, files) = self.write_new(&new, note).inspect_err(|_| {
+        let (file, files) = self.write_new(&new, manifest).inspect_err(|_| {
             // The next attempt removes it too, but until then it would take space.
             let _ = remove(&new);
         })?;
@@ -105,8 +109,8 @@ impl Store {
     }
 
     /// Writes a durable store into `dir`, and returns its only file.
-    fn write_new(&self, dir: &Path, note: &Note) -> Result<(File, Files), Error> {
-        let (mut batch, mut files) = (Batch::of_note(note), Files::none());
+    fn write_new(&self, dir: &Path, manifest: &Manifest) -> Result<(File, Files), Error> {
+        let (mut batch, mut files) = (Batch::of_manifest(manifest), Files::none());
         let (start, entries_at) = (HEAD_LEN as u64, (HEAD_LEN + FRAME_LEN) as u64);
         let (store, number, len) = (files.store, files.next, entries_at + batch.len());
         remove(dir)?;
@@ -145,7 +149,7 @@ impl Store {
         };
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
-        (self.rewrite, self.rewritten, self.has_lost) = (None, 0, false);
+        (self.compaction, self.rewritten, self.has_lost) = (None, 0, false);
         self.has_failed_sync = false;
         Ok(moved)
     }

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::{Data, KIND, Records, bytes_of, note, read, replace, run};
+use super::{Data, KIND, Records, bytes_of, manifest, read, replace, run};
 use crate::disk::{Batch, Error, Store};
 use crate::protocol::engine::Records as _;
 use crate::protocol::types::Epoch;
@@ -17,15 +17,15 @@ use crate::protocol::types::Epoch;
 enum Step {
     /// Writes one batch. A name without data is removed.
     Write(Vec<(u8, Option<Vec<u8>>)>),
-    Note,
+    Manifest,
     Sync,
     /// Closes the store, and reopens it.
     Close,
     /// Reopens the store without a close. The page cache survives.
     Kill,
     /// Begins a compaction, and writes all records and the manifest again.
-    BeginRewrite,
-    EndRewrite,
+    BeginCompaction,
+    EndCompaction,
 }
 
 /// The contents of a store: its records, and the number of its last manifest.
@@ -78,9 +78,11 @@ impl History {
                 self.states.push((records, noted));
                 return self.store().write(&mut batch);
             }
-            Step::Note => {
+            Step::Manifest => {
                 self.states.push((records, noted + 1));
-                return self.store().write(&mut Batch::of_note(&note(noted + 1)));
+                return self
+                    .store()
+                    .write(&mut Batch::of_manifest(&manifest(noted + 1)));
             }
             Step::Sync => self.store().sync()?,
             Step::Close => {
@@ -88,18 +90,18 @@ impl History {
                 assert!(self.start_again());
             }
             Step::Kill => drop(self.start_again()),
-            Step::BeginRewrite => {
-                let mut batch = Batch::of_note(&note(noted));
+            Step::BeginCompaction => {
+                let mut batch = Batch::of_manifest(&manifest(noted));
                 for (name, data) in &records {
                     batch.put(KIND, name, Epoch(1), 1, data);
                 }
-                self.store().begin_rewrite()?;
+                self.store().begin_compaction()?;
                 self.store().write(&mut batch)?;
                 self.store().sync()?;
             }
-            Step::EndRewrite => {
+            Step::EndCompaction => {
                 self.store().sync()?;
-                self.store().end_rewrite()?;
+                self.store().end_compaction()?;
             }
         }
         self.synced = self.states.len() - 1;
@@ -113,7 +115,7 @@ impl History {
     fn start_again(&mut self) -> bool {
         self.store = None;
         let (store, contents, records) = self.data.open();
-        assert_eq!(&(records, contents.found.note.changes), self.last());
+        assert_eq!(&(records, contents.found.manifest.changes), self.last());
         assert!(!contents.found.is_damaged);
         self.store = Some(store);
         contents.was_closed
@@ -135,7 +137,7 @@ impl History {
         let found = read(self.store());
         replace(file, whole);
         let (contents, records) = found.expect("the store is read");
-        let state = (records, contents.found.note.changes);
+        let state = (records, contents.found.manifest.changes);
         (!contents.found.is_damaged).then_some((state, contents.was_closed))
     }
 
@@ -169,7 +171,7 @@ fn write() -> impl Strategy<Value = Step> {
     let data = proptest::option::weighted(0.8, vec(any::<u8>(), 0..60));
     prop_oneof![
         2 => vec((0..8_u8, data), 1..4).prop_map(Step::Write),
-        1 => Just(Step::Note),
+        1 => Just(Step::Manifest),
     ]
 }
 
@@ -179,25 +181,25 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => Just(Step::Sync),
         1 => Just(Step::Close),
         1 => Just(Step::Kill),
-        1 => Just(Step::BeginRewrite),
-        2 => Just(Step::EndRewrite),
+        1 => Just(Step::BeginCompaction),
+        2 => Just(Step::EndCompaction),
     ];
     vec(step, 0..30)
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_of_a_store_of_several_files_is_found() {
+fn every_truncation_and_every_flipped_bit_of_a_store_of_several_files_is_found() {
     let put = |name| Step::Write(vec![(name, Some(vec![name])), (name - 1, None)]);
     let mut history = History::of(&[
         put(1),
-        Step::BeginRewrite,
-        Step::EndRewrite,
+        Step::BeginCompaction,
+        Step::EndCompaction,
         put(3),
         Step::Close,
         put(5),
         Step::Kill,
         put(6),
-        Step::Note,
+        Step::Manifest,
         Step::Close,
     ]);
     assert_eq!(history.files().len(), 4);
@@ -222,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_or_a_flipped_bit_is_told_or_nothing_is_lost(steps in steps(), places in vec(any::<Index>(), 8)) {
+    fn a_truncation_or_a_flipped_bit_is_reported_or_nothing_is_lost(steps in steps(), places in vec(any::<Index>(), 8)) {
         let mut history = History::of(&steps);
         for (file, bytes) in history.files() {
             for place in &places {
@@ -245,24 +247,24 @@ proptest! {
     /// Some blocks after the last fsync have reached the disk, but not all. The last batch is a
     /// manifest, which may be intact behind a hole.
     #[test]
-    fn a_power_cut_takes_nothing_that_was_synced_and_leaves_no_note_without_its_records(
+    fn a_power_loss_drops_nothing_synced_and_leaves_no_manifest_without_its_records(
         steps in steps(),
         unsynced in vec(write(), 1..6),
         (hole, hole_len) in (any::<Index>(), 1..100_usize),
-        cut in proptest::option::of(any::<Index>()),
+        truncation in proptest::option::of(any::<Index>()),
     ) {
-        let (sync, last) = (vec![Step::Note, Step::Sync], vec![Step::Note]);
+        let (sync, last) = (vec![Step::Manifest, Step::Sync], vec![Step::Manifest]);
         let mut history = History::of(&[steps, sync, unsynced, last].concat());
         history.store = None;
         let (file, synced_len) = history.end.clone().expect("a file");
         let mut bytes = bytes_of(&file);
         let open_len = bytes.len() - synced_len;
         bytes.iter_mut().skip(synced_len + hole.index(open_len)).take(hole_len).for_each(|byte| *byte = 0);
-        bytes.truncate(synced_len + cut.map_or(open_len, |cut| cut.index(open_len)));
+        bytes.truncate(synced_len + truncation.map_or(open_len, |truncation| truncation.index(open_len)));
         replace(&file, bytes);
 
         let (_, contents, mut records) = history.data.open();
-        let noted = contents.found.note.changes;
+        let noted = contents.found.manifest.changes;
         prop_assert!(!contents.was_closed && !contents.found.is_damaged);
         prop_assert!(history.states[history.synced..].contains(&(records.clone(), noted)));
 
@@ -271,6 +273,6 @@ proptest! {
         records.insert("later".to_owned(), b"1".to_vec());
         let (_, contents, later) = history.data.open();
         prop_assert!(!contents.found.is_damaged);
-        prop_assert_eq!((later, contents.found.note.changes), (records, noted));
+        prop_assert_eq!((later, contents.found.manifest.changes), (records, noted));
     }
 }

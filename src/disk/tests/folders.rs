@@ -23,7 +23,7 @@ fn name(place: &Place) -> &str {
 }
 
 #[test]
-fn a_node_on_another_host_has_the_same_folder() {
+fn a_node_on_another_host_has_the_same_store() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
     let id = take(&data, "a@one").id();
@@ -35,7 +35,7 @@ fn a_node_on_another_host_has_the_same_folder() {
 }
 
 #[test]
-fn nodes_of_one_short_name_get_a_folder_each_and_take_their_own_again() {
+fn nodes_of_one_short_name_get_a_store_each_and_take_their_own_again() {
     let data = Data::new();
     let places = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
     let names = places.each_ref().map(name);
@@ -46,7 +46,7 @@ fn nodes_of_one_short_name_get_a_folder_each_and_take_their_own_again() {
 }
 
 #[test]
-fn a_newcomer_takes_a_free_folder_before_it_creates_one() {
+fn a_newcomer_takes_a_free_store_before_it_creates_one() {
     let data = Data::new();
     let [first, second, third] = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
     let gone = first.dir().to_owned();
@@ -61,7 +61,7 @@ fn a_newcomer_takes_a_free_folder_before_it_creates_one() {
 /// A rolling update has started new containers before it stopped the old ones. Then all are
 /// stopped, and restart under new names.
 #[test]
-fn a_newcomer_takes_the_free_folder_that_was_written_last() -> Result<(), Error> {
+fn a_newcomer_takes_the_free_store_that_was_written_last() -> Result<(), Error> {
     let data = Data::new();
     let places = ["a@one", "a@two", "a@three"].map(|node| take(&data, node));
     for (place, hours) in places.into_iter().zip([3, 1, 2]) {
@@ -90,7 +90,7 @@ fn a_second_node_of_the_same_name_is_refused() {
 }
 
 #[test]
-fn the_folder_of_a_later_release_is_left_alone() {
+fn the_store_of_a_later_release_is_left_alone() {
     let data = Data::new();
     let dir = data.0.path().join("a.disk");
     fs::create_dir(&dir).expect("a store directory");
@@ -105,7 +105,7 @@ fn the_folder_of_a_later_release_is_left_alone() {
 }
 
 #[test]
-fn a_folder_names_its_format_in_words_and_is_another_one_without_its_label() {
+fn a_store_names_its_format_in_words_and_is_another_one_without_its_label() {
     let data = Data::new();
     let id = take(&data, "a@one").id();
     let label = data.0.path().join("a.disk/folder");
@@ -117,7 +117,7 @@ fn a_folder_names_its_format_in_words_and_is_another_one_without_its_label() {
 }
 
 #[test]
-fn only_its_user_can_read_a_folder() {
+fn only_its_user_can_read_a_store() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
     let dir = data.0.path().join("a.disk");
@@ -128,7 +128,7 @@ fn only_its_user_can_read_a_folder() {
 }
 
 #[test]
-fn a_folder_that_is_replaced_while_it_is_open_is_left_as_it_is() {
+fn a_store_directory_that_is_replaced_while_it_is_open_is_left_as_it_is() {
     let data = tempfile::tempdir().unwrap();
     let (node, away) = (NodeName::new("a@h"), data.path().join("away"));
     let mut place = Place::take(data.path(), &node).unwrap();

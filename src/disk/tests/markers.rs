@@ -12,7 +12,7 @@ fn stall(refusal: &std::sync::Arc<Refusal>) {
 fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
     let data = Data::new();
     for has_refused in [true, false] {
-        data.open().0.note_refusal(has_refused);
+        data.open().0.set_refused(has_refused);
         let (store, contents, _) = data.open();
         assert_eq!(contents.found.has_refused, has_refused);
         assert!(
@@ -30,9 +30,9 @@ fn a_stall_is_marked_only_while_its_checkpoint_is_due() -> Result<(), Error> {
     refusal.expect_checkpoint();
     stall(&refusal);
     assert!(is_marked() && !store.has_lost());
-    store.replace(&note(1), false)?;
+    store.replace(&manifest(1), false)?;
     assert!(is_marked(), "the checkpoint is still under way");
-    store.note_refusal(false);
+    store.set_refused(false);
     assert!(!is_marked());
     stall(&refusal);
     assert!(!is_marked(), "the thread came after the checkpoint");
@@ -44,7 +44,7 @@ fn a_stall_is_marked_only_while_its_checkpoint_is_due() -> Result<(), Error> {
 }
 
 #[test]
-fn after_a_failed_fsync_each_process_rewrites_until_a_rewrite_has_ended() -> Result<(), Error> {
+fn after_a_failed_fsync_each_process_compacts_until_a_compaction_has_ended() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
     write(&mut store, &[("a", "1")]);
@@ -57,8 +57,8 @@ fn after_a_failed_fsync_each_process_rewrites_until_a_rewrite_has_ended() -> Res
 
     let (mut store, _, all) = data.open();
     assert!(store.has_lost() && all.len() == 2);
-    store.begin_rewrite()?;
-    store.note_refusal(false);
+    store.begin_compaction()?;
+    store.set_refused(false);
     drop(store);
 
     // After a reboot, the bytes that were only in the page cache are gone. That is not damage.
@@ -67,9 +67,9 @@ fn after_a_failed_fsync_each_process_rewrites_until_a_rewrite_has_ended() -> Res
     replace(&data.file(1), bytes);
     let (mut store, contents, all) = data.open();
     assert!(store.has_lost() && !contents.found.is_damaged && all.len() == 1);
-    store.begin_rewrite()?;
+    store.begin_compaction()?;
     write(&mut store, &[("a", "1")]);
-    store.end_rewrite()?;
+    store.end_compaction()?;
     drop(store);
     assert!(!data.open().0.has_lost());
     Ok(())

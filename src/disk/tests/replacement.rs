@@ -5,12 +5,12 @@ use crate::disk::{old_stores, read_store};
 use crate::protocol::types::ClusterId;
 
 /// A manifest of that cluster, with that `purged` epoch.
-fn member(cluster: u64, purged: u64) -> Note {
-    Note {
+fn member(cluster: u64, purged: u64) -> Manifest {
+    Manifest {
         cluster: ClusterId(cluster),
         epoch: Epoch(purged),
         purged: Epoch(purged),
-        ..Note::default()
+        ..Manifest::default()
     }
 }
 
@@ -34,26 +34,26 @@ fn replaced_records_stay_until_they_are_superseded_and_set_aside_ones_for_good()
 {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    store.replace(&note(1), true)?;
-    store.replace(&note(2), false)?;
+    store.replace(&manifest(1), true)?;
+    store.replace(&manifest(2), false)?;
     assert_eq!(old(&data), [""; 0], "a store without records is deleted");
     for name in ["a", "b"] {
         write(&mut store, &[(name, "1")]);
-        assert!(store.replace(&note(3), false)?.is_empty());
+        assert!(store.replace(&manifest(3), false)?.is_empty());
     }
     assert_eq!(old(&data), ["previous-1: a", "previous-2: b"]);
     write(&mut store, &[("c", "1")]);
-    assert_eq!(store.replace(&note(4), true)?, old_stores(&data.disk()));
+    assert_eq!(store.replace(&manifest(4), true)?, old_stores(&data.disk()));
     write(&mut store, &[("d", "1")]);
-    store.replace(&note(5), false)?;
+    store.replace(&manifest(5), false)?;
     write(&mut store, &[("e", "1")]);
     assert_eq!(store.bytes(), data.bytes());
     drop(store);
 
     let (mut store, contents, all) = data.open();
     assert_eq!(
-        (contents.found.note, all),
-        (note(5), records(&[("e", "1")]))
+        (contents.found.manifest, all),
+        (manifest(5), records(&[("e", "1")]))
     );
     assert_eq!(old(&data).len(), 4);
     store.delete_previous()?;
@@ -88,7 +88,7 @@ fn a_store_stays_in_place_if_the_new_one_cannot_be_written() -> Result<(), Error
     store.open()?;
     let before = tree(data.0.path());
     for sets_aside in [false, true] {
-        assert!(store.replace(&note(1), sets_aside).is_err());
+        assert!(store.replace(&manifest(1), sets_aside).is_err());
         assert_eq!(tree(data.0.path()), before);
     }
     Ok(())
@@ -100,7 +100,7 @@ fn a_store_at_its_limit_is_cured_by_a_replacement() -> Result<(), Error> {
     run(&data, &[("a", &"x".repeat(2 << 20))]);
     let mut store = data.store(Limit::MIN);
     store.open()?;
-    store.replace(&note(1), false)?;
+    store.replace(&manifest(1), false)?;
     write(&mut store, &[("b", "1")]);
     Ok(())
 }
@@ -109,7 +109,7 @@ fn a_store_at_its_limit_is_cured_by_a_replacement() -> Result<(), Error> {
 fn a_crash_at_any_step_leaves_the_old_store_or_the_new_one_with_the_old_one_as_previous() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
-    let replaced = data.open().0.replace(&note(1), false);
+    let replaced = data.open().0.replace(&manifest(1), false);
     replaced.expect("the store is replaced");
     let (new, previous) = (
         data.disk().join("records.new"),
@@ -119,7 +119,10 @@ fn a_crash_at_any_step_leaves_the_old_store_or_the_new_one_with_the_old_one_as_p
 
     fs::rename(data.dir(), &new).expect("the last step is taken back");
     let (_, contents, all) = data.open();
-    assert_eq!((contents.found.note, all), (note(1), Records::new()));
+    assert_eq!(
+        (contents.found.manifest, all),
+        (manifest(1), Records::new())
+    );
     assert!(contents.found.previous.is_some() && !contents.found.has_records);
     assert_eq!(tree(&data.disk()), done);
 

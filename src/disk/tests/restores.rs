@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use super::*;
 use crate::disk::file::Head;
 use crate::disk::{store_of_old_name, unused_stores};
-use crate::protocol::disks::Seat;
-use crate::protocol::types::{FolderId, NodeId};
+use crate::protocol::disks::MemberEntry;
+use crate::protocol::types::{NodeId, StoreId};
 
 /// Does what `tar -x` does: it overwrites, and removes nothing.
 fn unpack(backup: &BTreeMap<PathBuf, Vec<u8>>) {
@@ -32,24 +32,25 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
 /// locked.
 fn member(data: &Data, node: &str, peers: &[&str], records: &[(&str, &str)]) -> Store {
     let place = Place::take(data.0.path(), &NodeName::new(node)).expect("a place");
-    let seat = |name: &str, folder| Seat {
+    let entry = |name: &str, store_id| MemberEntry {
         life: NodeId {
             name: NodeName::new(name),
             incarnation: 1,
         },
         addr: "".into(),
-        folder: Some(folder),
+        store: Some(store_id),
         site: None,
         until: Epoch(0),
         changes: 0,
         was_given_up: false,
     };
-    let mut note = note(1);
-    note.seats.push(seat(node, place.id()));
-    note.seats
-        .extend(peers.iter().map(|peer| seat(peer, FolderId(7))));
+    let mut last_manifest = manifest(1);
+    last_manifest.entries.push(entry(node, place.id()));
+    last_manifest
+        .entries
+        .extend(peers.iter().map(|peer| entry(peer, StoreId(7))));
     let mut store = Store::new(place, Limit::DEFAULT);
-    store.replace(&note, false).expect("a new store");
+    store.replace(&last_manifest, false).expect("a new store");
     write(&mut store, records);
     store
 }
@@ -79,8 +80,8 @@ fn a_backup_over_another_store_is_refused_though_only_a_head_is_left() -> Result
     run(&data, &[("a", "1")]);
     let backup = tree(&data.disk());
     let (mut store, ..) = data.open();
-    store.replace(&note(1), true)?;
-    store.begin_rewrite()?;
+    store.replace(&manifest(1), true)?;
+    store.begin_compaction()?;
     drop(store);
     // A crash between writing a new header and `newest` must raise no alarm.
     assert!(!data.open().1.found.is_damaged);
@@ -116,7 +117,7 @@ fn a_downgrade_and_an_upgrade_raise_no_alarm() -> Result<(), Error> {
         run(&data, &[("a", "1")]);
         run_earlier_release(&data, node, file);
         // The first process after the upgrade crashes right after it has written a header.
-        data.open().0.begin_rewrite()?;
+        data.open().0.begin_compaction()?;
         run(&data, &[("b", "1")]);
         let (_, contents, all) = data.open();
         assert_eq!((contents.damage, all.len()), (vec![], 2));
@@ -196,14 +197,14 @@ fn on_another_host_a_store_gets_a_new_id_only_if_nobody_knows_it() -> Result<(),
     ] {
         let data = Data::new();
         let mut store = member(&data, "a@1", peers, records);
-        store.note_refusal(has_refused);
+        store.set_refused(has_refused);
         let id = store.place().id();
         drop(store);
         let place = Place::take(data.0.path(), &NodeName::new(node))?;
         assert_eq!(place.id() != id, is_new);
-        let note = Store::new(place, Limit::DEFAULT).open()?.found.note;
+        let last_manifest = Store::new(place, Limit::DEFAULT).open()?.found.manifest;
         assert_eq!(
-            note.seats.is_empty(),
+            last_manifest.entries.is_empty(),
             is_new,
             "a manifest would wait for the old id"
         );

@@ -90,7 +90,8 @@ fn a_zeroed_block_costs_only_its_records_also_at_the_head_and_at_the_end() {
 }
 
 #[test]
-fn a_missing_file_costs_only_its_records_and_is_damage_until_a_rewrite_ends() -> Result<(), Error> {
+fn a_missing_file_costs_only_its_records_and_is_damage_until_a_compaction_ends() -> Result<(), Error>
+{
     for lost in 1..=3 {
         let data = Data::new();
         for name in ["1", "2", "3"] {
@@ -102,12 +103,12 @@ fn a_missing_file_costs_only_its_records_and_is_damage_until_a_rewrite_ends() ->
 
         let (mut store, ..) = data.open();
         assert!(!store.look_at_files()?);
-        store.begin_rewrite()?;
+        store.begin_compaction()?;
         write(&mut store, &[("4", "x")]);
         assert!(read(&mut store)?.0.found.is_damaged);
-        store.begin_rewrite()?;
+        store.begin_compaction()?;
         write(&mut store, &[("5", "x")]);
-        store.end_rewrite()?;
+        store.end_compaction()?;
         drop(store);
         let (_, contents, all) = data.open();
         assert_eq!((contents.damage, all), (vec![], records(&[("5", "x")])));
@@ -116,7 +117,7 @@ fn a_missing_file_costs_only_its_records_and_is_damage_until_a_rewrite_ends() ->
 }
 
 #[test]
-fn an_end_that_is_cut_off_after_the_next_file_has_begun_is_damage() {
+fn a_truncation_after_the_next_file_has_begun_is_damage() {
     let data = Data::new();
     write(&mut data.open().0, &[("a", "x"), ("b", "x")]);
     write(&mut data.open().0, &[("c", "x")]);
@@ -148,9 +149,9 @@ fn a_damaged_frame_without_checks_costs_only_itself() {
 fn a_damaged_previous_store_counts_as_never_purged_and_is_kept_without_a_record() {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    let purged = Note {
+    let purged = Manifest {
         purged: Epoch(5),
-        ..Note::default()
+        ..Manifest::default()
     };
     store.replace(&purged, false).expect("a new store");
     drop(store);
@@ -158,7 +159,10 @@ fn a_damaged_previous_store_counts_as_never_purged_and_is_kept_without_a_record(
         run(&data, &[(name, "x")]);
     }
     fs::remove_file(data.file(2)).expect("the file is removed");
-    data.open().0.replace(&note(1), false).expect("a new store");
+    data.open()
+        .0
+        .replace(&manifest(1), false)
+        .expect("a new store");
     let found = data.open().1.found;
     assert_eq!((found.previous, found.is_damaged), (Some(Epoch(0)), false));
 
@@ -190,7 +194,7 @@ fn the_search_among_damaged_bytes_is_bounded() {
     let lengths = (0..1_600_000_u32)
         .rev()
         .map(|left| (5 * left).to_le_bytes());
-    let notes = lengths.flat_map(|[a, b, c, d]| [3, a, b, c, d]);
-    let bytes = Vec::from_iter(notes.chain([2, 0, 0, 0, 0, 0]));
+    let manifests = lengths.flat_map(|[a, b, c, d]| [3, a, b, c, d]);
+    let bytes = Vec::from_iter(manifests.chain([2, 0, 0, 0, 0, 0]));
     salvage(&bytes, 1, 0, |entry| panic!("{entry:?}"));
 }

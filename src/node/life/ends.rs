@@ -23,7 +23,7 @@ pub(super) fn tell_start(shared: &Shared, platform: &Platform, claim: &Claim) {
     let addr = shared.net().map(|net| net.local_addr().to_string());
     let (addr, options) = (addr.unwrap_or_default(), in_force(&shared.config, platform));
     info!(target: TARGET, %node, "statekeeper {release} starts on {addr} with {options}");
-    if claim.was_cut_off() {
+    if claim.ended_uncleanly() {
         let pid = claim.before().map_or(0, |record| record.pid);
         warn!(target: TARGET, %node, "the last process of this node ({pid}) was killed, or crashed: it did not leave");
     }
@@ -42,7 +42,7 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
         .collect();
     let others = others.join(", ");
     let refusing = shared.refusing_members().join(", ");
-    let waits_for_folders = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
+    let waits_for_stores = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
     match why {
         // The reason is already in the log.
         Stopped::Failed(_) => {}
@@ -52,7 +52,7 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
         Stopped::Left(Err(_)) if stop_together(shared) => {}
         // The disk writer has already logged what went wrong.
         Stopped::Left(Err(_)) if others.is_empty() && shared.writer().is_some() => {}
-        Stopped::Left(Ok(())) if others.is_empty() || waits_for_folders => {
+        Stopped::Left(Ok(())) if others.is_empty() || waits_for_stores => {
             info!(target: TARGET, %node, "this node has left; no other one was there to hand over to");
         }
         Stopped::Left(Ok(())) => {

@@ -21,10 +21,10 @@
 //! - *A pause of the process does not count against its disk.* The node has changed nothing
 //!   meanwhile, and its final checkpoint is still needed.
 //!
-//! [`Cuts`] owns the next manifest, and tracks the durable one.
+//! [`Checkpoints`] owns the next manifest, and tracks the durable one.
 
-use super::interface::{Cut, Effect};
-use super::note::{Folder, Found, Note, Seat};
+use super::interface::{Checkpoint, Effect};
+use super::note::{Found, Manifest, MemberEntry, StoreInfo};
 use super::progress::Progress;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Millis, NodeId};
@@ -42,11 +42,11 @@ pub const GIVEN_UP_AFTER: Millis = Millis(10_000);
 
 /// This node's store, and the state of its checkpoints.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Cuts {
+pub(super) struct Checkpoints {
     /// Contains the manifest for the next checkpoint.
-    folder: Folder,
+    store: StoreInfo,
     /// The durable manifest.
-    written: Note,
+    written: Manifest,
     /// The number of the last requested checkpoint, and the time of the request.
     ordered: (u64, Millis),
     is_under_way: bool,
@@ -67,16 +67,16 @@ pub(super) struct Cuts {
     /// store is read.
     waits: Option<(Millis, u64)>,
     has_ordered_read: bool,
-    /// See [`Cut::released`].
+    /// See [`Checkpoint::released`].
     released: u64,
     life: u64,
 }
 
-impl Cuts {
-    pub(super) fn new(folder: Folder) -> Self {
+impl Checkpoints {
+    pub(super) fn new(store: StoreInfo) -> Self {
         Self {
-            written: folder.note().clone(),
-            folder,
+            written: store.manifest().clone(),
+            store,
             ordered: (0, Millis(0)),
             is_under_way: false,
             is_hurried: false,
@@ -102,18 +102,18 @@ impl Cuts {
         out: &mut Vec<Effect>,
     ) {
         if !self.is_attached() && !planted.has(Defect::JoinerKeeps) {
-            let note = self.note();
-            let may_be_needed = note.predates_loss(view) || !note.leads_to(view);
+            let manifest = self.manifest();
+            let may_be_needed = manifest.predates_loss(view) || !manifest.leads_to(view);
             self.clear(view, may_be_needed, out);
             if planted.has(Defect::JoinerEmpties) {
-                self.note_mut().settle();
+                self.manifest_mut().settle();
             }
         } else if !self.is_attached() {
-            self.note_mut().purged = view.epoch;
+            self.manifest_mut().purged = view.epoch;
         }
         // Bump the counter on joining. Peers that saw it then treat an empty store as wiped, not as
         // new.
-        self.note_mut().changes += u64::from(!self.is_attached());
+        self.manifest_mut().changes += u64::from(!self.is_attached());
         self.attach(now, view);
     }
 
@@ -121,23 +121,23 @@ impl Cuts {
     pub(super) fn wait(&mut self, now: Millis) {
         let last = if self.is_attached() { self.hurry() } else { 0 };
         (self.waits, self.has_ordered_read) = (Some((now, last)), false);
-        self.folder.is_read = None;
+        self.store.is_read = None;
     }
 
     pub(super) fn on_read(&mut self, found: Option<Box<Found>>) {
-        self.folder.is_read = Some(found.is_some());
+        self.store.is_read = Some(found.is_some());
         let Some(mut found) = found else { return };
         if self.is_attached() {
             // The manifest in memory has the later views, but only the one on disk says what the
             // disk has purged.
-            let (purged, begun) = (found.note.purged, found.note.begun);
-            found.note = Note {
+            let (purged, begun) = (found.manifest.purged, found.manifest.begun);
+            found.manifest = Manifest {
                 purged,
                 begun,
-                ..self.note().clone()
+                ..self.manifest().clone()
             };
         }
-        self.folder.found = *found;
+        self.store.found = *found;
     }
 
     /// Handles the view that recovers from the stores.
@@ -151,32 +151,32 @@ impl Cuts {
     ) {
         let has_disk = restored.disks.contains(me);
         if !has_disk {
-            let may_be_needed = restored.is_lossy || self.note().predates_loss(view);
+            let may_be_needed = restored.is_lossy || self.manifest().predates_loss(view);
             self.clear(view, may_be_needed, out);
         } else if restored.is_lossy {
             // An operator has allowed an outdated store to be used. The next cold start must not
             // need that decision again.
-            self.note_mut().purged = Epoch(view.epoch.0.saturating_sub(1));
+            self.manifest_mut().purged = Epoch(view.epoch.0.saturating_sub(1));
         }
         if restored.behind.contains(me) {
             // The next checkpoint must not make this store look as if it had all its copies.
-            self.note_mut().begun = view.epoch;
+            self.manifest_mut().begun = view.epoch;
         }
         // Earlier copies of the store become unusable, even if no record changes. Bump the counter,
         // so that they are recognised as old.
-        self.note_mut().changes += 1;
+        self.manifest_mut().changes += 1;
         self.attach(now, view);
         out.push(Effect::Restore {
             has_disk,
             has_previous: restored.previous.contains(me),
             has_memory: restored.memories.contains(me),
-            off_disk: self.note().off_disk.clone(),
+            off_disk: self.manifest().off_disk.clone(),
         });
     }
 
     /// Stops the checkpoints, because this incarnation has ended.
     pub(super) fn detach(&mut self) {
-        (self.folder.has_memory, self.folder.is_read) = (false, None);
+        (self.store.has_memory, self.store.is_read) = (false, None);
         (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
     }
 
@@ -197,7 +197,7 @@ impl Cuts {
             self.is_given_up = true;
             // The others now expect one change more than the disk has. Any complete checkpoint
             // provides it.
-            self.note_mut().changes = self.written.changes + 1;
+            self.manifest_mut().changes = self.written.changes + 1;
         }
         // A full disk can still be read. A hung one must not hold up the cluster.
         if self.is_given_up
@@ -205,7 +205,7 @@ impl Cuts {
                 .waits
                 .is_some_and(|(since, _)| now - since >= GIVEN_UP_AFTER)
         {
-            self.folder.is_read.get_or_insert(false);
+            self.store.is_read.get_or_insert(false);
         }
     }
 
@@ -225,21 +225,21 @@ impl Cuts {
         }
         (self.ordered, self.is_under_way, self.is_hurried) = ((number + 1, now), true, false);
         self.tried_at.get_or_insert(now);
-        out.push(Effect::Cut(Box::new(Cut {
+        out.push(Effect::Checkpoint(Box::new(Checkpoint {
             number: number + 1,
             life: self.life,
             released: self.released,
-            note: self.note().clone(),
+            manifest: self.manifest().clone(),
         })));
         true
     }
 
     /// Records that the last checkpoint is durable, and returns its number.
-    pub(super) fn on_written(&mut self, note: Note, has_records: bool) -> u64 {
-        let found = &mut self.folder.found;
+    pub(super) fn on_written(&mut self, manifest: Manifest, has_records: bool) -> u64 {
+        let found = &mut self.store.found;
         (found.has_records, found.has_refused) = (found.has_records || has_records, false);
-        found.note.changes = found.note.changes.max(note.changes);
-        self.written = note;
+        found.manifest.changes = found.manifest.changes.max(manifest.changes);
+        self.written = manifest;
         self.complete_at = self.complete_at.max(self.ordered.1);
         self.tried_at = None;
         (self.is_under_way, self.has_failed, self.is_given_up) = (false, false, false);
@@ -258,36 +258,36 @@ impl Cuts {
     }
 
     /// Lets the disk remove the records that were dropped before that checkpoint began.
-    pub(super) fn release(&mut self, cut: u64) {
-        self.released = cut;
+    pub(super) fn release(&mut self, checkpoint: u64) {
+        self.released = checkpoint;
     }
 
     /// Whether that checkpoint or a later one is durable.
-    pub(super) fn has_written(&self, cut: u64) -> bool {
-        self.complete >= cut
+    pub(super) fn has_written(&self, checkpoint: u64) -> bool {
+        self.complete >= checkpoint
     }
 
-    pub(super) fn folder(&self) -> &Folder {
-        &self.folder
+    pub(super) fn store(&self) -> &StoreInfo {
+        &self.store
     }
 
     /// The manifest for the next checkpoint.
-    pub(super) fn note(&self) -> &Note {
-        self.folder.note()
+    pub(super) fn manifest(&self) -> &Manifest {
+        self.store.manifest()
     }
 
-    pub(super) fn note_mut(&mut self) -> &mut Note {
-        &mut self.folder.found.note
+    pub(super) fn manifest_mut(&mut self) -> &mut Manifest {
+        &mut self.store.found.manifest
     }
 
     /// The durable manifest.
-    pub(super) fn written(&self) -> &Note {
+    pub(super) fn written(&self) -> &Manifest {
         &self.written
     }
 
     /// Whether the store mirrors the memory of this incarnation.
     pub(super) fn is_attached(&self) -> bool {
-        self.folder.has_memory
+        self.store.has_memory
     }
 
     pub(super) fn is_given_up(&self) -> bool {
@@ -295,18 +295,19 @@ impl Cuts {
     }
 
     pub(super) fn progress(&self, now: Millis) -> Progress {
-        let is_mine =
-            |seat: &Seat| seat.folder == Some(self.folder.id) && seat.life.incarnation == self.life;
+        let is_mine = |entry: &MemberEntry| {
+            entry.store == Some(self.store.id) && entry.life.incarnation == self.life
+        };
         // Until its first checkpoint, the disk has nothing of this incarnation. If the others
         // expected any changes, they would count the store as lost.
-        let is_expected = self.is_given_up || self.written.seats.iter().any(is_mine);
+        let is_expected = self.is_given_up || self.written.entries.iter().any(is_mine);
         Progress {
             behind: now - self.complete_at,
             changes: if is_expected { self.written.changes } else { 0 },
             noted: self.written.epoch,
             base: self.written.base,
             purged: self.written.purged,
-            horizon: self.written.horizon,
+            gc_epoch: self.written.gc_epoch,
             is_given_up: self.is_given_up,
             ..Progress::default()
         }
@@ -318,25 +319,25 @@ impl Cuts {
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {
-        let (found, note) = (&self.folder.found, self.note().emptied_in(view));
+        let (found, manifest) = (&self.store.found, self.manifest().emptied_in(view));
         out.push(Effect::Clear {
-            note: Box::new(note.clone()),
+            manifest: Box::new(manifest.clone()),
             sets_aside: may_be_needed && (found.has_records || found.previous.is_some()),
         });
-        let replaced = found.has_records.then_some(found.note.purged);
+        let replaced = found.has_records.then_some(found.manifest.purged);
         let previous = found.previous.into_iter().chain(replaced).min();
-        self.folder.found = Found {
-            note,
+        self.store.found = Found {
+            manifest,
             previous: previous.filter(|_| !may_be_needed),
             ..Found::default()
         };
     }
 
     fn attach(&mut self, now: Millis, view: &View) {
-        if !std::mem::replace(&mut self.folder.has_memory, true) {
+        if !std::mem::replace(&mut self.store.has_memory, true) {
             self.complete_at = now;
         }
-        self.note_mut().enter(view);
+        self.manifest_mut().enter(view);
         (self.is_hurried, self.waits) = (true, None);
     }
 }

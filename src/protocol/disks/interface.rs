@@ -1,6 +1,6 @@
 //! The inputs and effects between the durability rules ([`Disks`](super::Disks)) and their driver.
 
-use super::note::{Found, Note};
+use super::note::{Found, Manifest};
 use crate::protocol::types::{Epoch, Kind, Millis, NodeName};
 
 /// An input from the driver.
@@ -13,8 +13,8 @@ pub enum Input {
     /// The last checkpoint has failed, wholly or in part. The next one makes up for it.
     NotWritten,
     /// A batch of clients waits until their replies are durable. The next batch follows the
-    /// [`Effect::Sure`] that answers this one.
-    Sure {
+    /// [`Effect::Durable`] that answers this one.
+    Durable {
         /// The epoch of the earliest call in the batch.
         since: Epoch,
     },
@@ -30,8 +30,8 @@ pub enum Input {
 /// The result of a successful checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Written {
-    /// The manifest that is durable now: see [`Cut::written`].
-    pub note: Note,
+    /// The manifest that is durable now: see [`Checkpoint::written`].
+    pub manifest: Manifest,
     /// Whether the checkpoint contained records.
     pub has_records: bool,
     /// Whether the disk still has records that were dropped from memory.
@@ -58,22 +58,22 @@ pub enum Effect {
     /// is written until that has succeeded.
     Clear {
         /// The manifest of the new store.
-        note: Box<Note>,
+        manifest: Box<Manifest>,
         /// Whether the cluster may lack some of the old records. Then they are set aside, and no
-        /// manifest [supersedes](Note::supersedes_previous) them.
+        /// manifest [supersedes](Manifest::supersedes_previous) them.
         sets_aside: bool,
     },
     /// Write the dirty records, then the manifest, and fsync. Respond with [`Input::Written`] or
     /// [`Input::NotWritten`].
-    Cut(Box<Cut>),
+    Checkpoint(Box<Checkpoint>),
     /// The checkpoint in progress has stalled. Mark the store as lacking changes, without waiting
     /// for that checkpoint.
     Stalled,
     /// Notify the shards that no disk can bring back a copy from before this epoch.
     Purged(Epoch),
-    /// Whether the replies of the last [`Input::Sure`] are durable. If not, it is unknown whether
+    /// Whether the replies of the last [`Input::Durable`] are durable. If not, it is unknown whether
     /// they will be.
-    Sure(bool),
+    Durable(bool),
     /// Have the shards stop firing timers, wait until each has drained its casts, and respond with
     /// [`Input::Quiet`].
     AwaitQuiet,
@@ -83,7 +83,7 @@ pub enum Effect {
 
 /// The request to write one checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Cut {
+pub struct Checkpoint {
     /// The sequence number of the checkpoint in this process, from 1.
     pub number: u64,
     /// The incarnation whose memory is written. A shard of another incarnation writes nothing.
@@ -91,18 +91,18 @@ pub struct Cut {
     /// The disk removes the records that were dropped before the checkpoint of this number began.
     pub released: u64,
     /// The manifest that ends the checkpoint.
-    pub note: Note,
+    pub manifest: Manifest,
 }
 
-impl Cut {
+impl Checkpoint {
     /// The result to report when this checkpoint is durable.
     pub fn written(&self, has_records: bool, holds_removals: bool) -> Written {
-        let mut note = self.note.clone();
+        let mut manifest = self.manifest.clone();
         // If a new manifest alone counted as a change, each disk would report it to the others, and
         // they would never become idle.
-        note.changes += u64::from(has_records);
+        manifest.changes += u64::from(has_records);
         Written {
-            note,
+            manifest,
             has_records,
             holds_removals,
         }

@@ -13,12 +13,12 @@ use super::progress::Progress;
 use crate::protocol::growing;
 use crate::protocol::outage::{Loss, Outage};
 use crate::protocol::site::Site;
-use crate::protocol::types::{ClusterId, Epoch, FolderId, Kind, Mark, Member, NodeId};
+use crate::protocol::types::{ClusterId, Epoch, Kind, Mark, Member, NodeId, StoreId};
 use crate::protocol::view::View;
 
 /// The maximum number of member entries in a manifest. Beyond it, the member that left first is
 /// dropped.
-pub(crate) const SEATS_MAX: usize = 2_048;
+pub(crate) const ENTRIES_MAX: usize = 2_048;
 
 /// The maximum number of actor type names in a manifest. Further ones are not recorded.
 const TYPES_MAX: usize = 1_024;
@@ -26,7 +26,7 @@ const TYPES_MAX: usize = 1_024;
 /// A store's position in the history of its cluster. The default describes a store that was never
 /// in a cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Note {
+pub struct Manifest {
     /// The cluster that the records belong to.
     pub cluster: ClusterId,
     /// The epoch of its node's latest view that did not wait for stores.
@@ -34,11 +34,11 @@ pub struct Note {
     /// How many backups each actor had in that view.
     pub backups: u64,
     /// Members of the base view, and all who joined later.
-    pub seats: Vec<Seat>,
+    pub entries: Vec<MemberEntry>,
     /// The *base*: the latest view whose copies were durable on all disks.
     pub base: Epoch,
     /// The GC epoch. A store is restored only if it was purged in this epoch or later.
-    pub horizon: Epoch,
+    pub gc_epoch: Epoch,
     /// The store has no copy that was already outdated when this epoch began.
     pub purged: Epoch,
     /// The epoch in which the store was last emptied.
@@ -61,18 +61,18 @@ pub struct Note {
 
 /// A member's incarnation, as recorded in the manifest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Seat {
+pub struct MemberEntry {
     /// The incarnation.
     pub life: NodeId,
     /// Its listen address.
     pub addr: Arc<str>,
     /// Its store, if it had one.
-    pub folder: Option<FolderId>,
+    pub store: Option<StoreId>,
     /// Where it ran.
     pub site: Option<Site>,
     /// The last epoch in which it was a member.
     pub until: Epoch,
-    /// Its store is up to date only if its [`Note::changes`] are at least this.
+    /// Its store is up to date only if its [`Manifest::changes`] are at least this.
     pub changes: u64,
     /// Whether its disk was given up. Then the store lacks changes, although it is not an old copy.
     pub was_given_up: bool,
@@ -82,7 +82,7 @@ pub struct Seat {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Found {
     /// The last manifest.
-    pub note: Note,
+    pub manifest: Manifest,
     /// The latest generation of any record. After a power loss, a torn checkpoint may have a later
     /// one than the manifest's epoch.
     pub generation: Epoch,
@@ -94,7 +94,7 @@ pub struct Found {
     /// Whether some entries cannot be read. One of them may have removed a record, so the store could revive a deleted actor.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub is_damaged: bool,
-    /// The least [`Note::purged`] of the previous stores, which this one replaces. A damaged one
+    /// The least [`Manifest::purged`] of the previous stores, which this one replaces. A damaged one
     /// counts as 0. None if they have no records.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub previous: Option<Epoch>,
@@ -102,9 +102,9 @@ pub struct Found {
 
 /// A node's store, as the node describes it to the others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Folder {
+pub struct StoreInfo {
     /// Identifies the store, whichever node uses it.
-    pub id: FolderId,
+    pub id: StoreId,
     /// The summary of its contents.
     pub found: Found,
     /// Whether the node has kept running since its last view, and still has its memory.
@@ -113,9 +113,9 @@ pub struct Folder {
     pub is_read: Option<bool>,
 }
 
-impl Folder {
+impl StoreInfo {
     /// The store of a starting node.
-    pub fn new(id: FolderId, found: Found) -> Self {
+    pub fn new(id: StoreId, found: Found) -> Self {
         Self {
             id,
             found,
@@ -125,17 +125,17 @@ impl Folder {
     }
 
     /// The last manifest of the store.
-    pub fn note(&self) -> &Note {
-        &self.found.note
+    pub fn manifest(&self) -> &Manifest {
+        &self.found.manifest
     }
 
     /// Whether the store has records of that cluster.
     pub fn has_records_of(&self, cluster: ClusterId) -> bool {
-        self.found.has_records && self.note().is_of(cluster)
+        self.found.has_records && self.manifest().is_of(cluster)
     }
 }
 
-impl Note {
+impl Manifest {
     /// The cluster and epoch of the manifest's view. None if the store was never in a cluster.
     pub fn mark(&self) -> Option<Mark> {
         let (epoch, cluster) = (self.epoch, self.cluster);
@@ -171,25 +171,27 @@ impl Note {
     /// stores, and without this store.
     pub fn is_ahead_of(&self, view: &View) -> bool {
         let had = view.restored().map_or(&[][..], |it| &it.changes);
-        let had_more = |seat: &Seat| {
+        let had_more = |entry: &MemberEntry| {
             let is_less =
-                |(id, had): &(FolderId, u64)| seat.folder == Some(*id) && *had < seat.changes;
-            !seat.was_given_up && had.iter().any(is_less)
+                |(id, had): &(StoreId, u64)| entry.store == Some(*id) && *had < entry.changes;
+            !entry.was_given_up && had.iter().any(is_less)
         };
-        self.is_of(view.cluster) && !self.leads_to(view) && self.seats.iter().any(had_more)
+        self.is_of(view.cluster) && !self.leads_to(view) && self.entries.iter().any(had_more)
     }
 
     /// The members of the manifest's view.
-    pub fn members(&self) -> impl Iterator<Item = &Seat> {
-        self.seats.iter().filter(|seat| seat.until == self.epoch)
+    pub fn members(&self) -> impl Iterator<Item = &MemberEntry> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.until == self.epoch)
     }
 
     /// The manifest that this store gets if it is emptied in `view`.
     #[must_use]
     pub fn emptied_in(&self, view: &View) -> Self {
-        let mut note = Self {
-            horizon: if self.is_of(view.cluster) {
-                self.horizon
+        let mut manifest = Self {
+            gc_epoch: if self.is_of(view.cluster) {
+                self.gc_epoch
             } else {
                 Epoch(0)
             },
@@ -199,22 +201,26 @@ impl Note {
             types: self.types.clone(),
             ..Self::default()
         };
-        note.enter(view);
-        note
+        manifest.enter(view);
+        manifest
     }
 
     /// Records a view that does not wait for stores.
     pub fn enter(&mut self, view: &View) {
         (self.cluster, self.epoch, self.backups) = (view.cluster, view.epoch, view.terms.backups);
         for member in &view.members {
-            match self.seats.iter_mut().find(|seat| seat.life == member.id) {
-                Some(seat) => seat.until = view.epoch,
-                None => self.seats.push(Seat::of(member, view.epoch)),
+            match self
+                .entries
+                .iter_mut()
+                .find(|entry| entry.life == member.id)
+            {
+                Some(entry) => entry.until = view.epoch,
+                None => self.entries.push(MemberEntry::of(member, view.epoch)),
             }
         }
-        self.seats.sort_by_key(|seat| seat.until);
-        self.seats
-            .drain(..self.seats.len().saturating_sub(SEATS_MAX));
+        self.entries.sort_by_key(|entry| entry.until);
+        self.entries
+            .drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
         view.outages().clone_into(&mut self.outages);
         self.learn_types(view);
     }
@@ -223,17 +229,17 @@ impl Note {
     /// have nothing that these disks lack, so their entries are dropped.
     pub fn settle(&mut self) {
         self.base = self.epoch;
-        self.seats.retain(|seat| seat.until >= self.base);
+        self.entries.retain(|entry| entry.until >= self.base);
     }
 
     /// Records the progress of a member's disk. A newcomer learns the GC epoch in this way.
     pub fn hear(&mut self, from: &NodeId, progress: &Progress) {
         if progress.noted == self.epoch {
-            self.horizon = self.horizon.max(progress.horizon.min(self.epoch));
+            self.gc_epoch = self.gc_epoch.max(progress.gc_epoch.min(self.epoch));
         }
-        if let Some(seat) = self.seats.iter_mut().find(|seat| seat.life == *from) {
-            seat.changes = progress.changes.saturating_add(progress.is_given_up.into());
-            seat.was_given_up = progress.is_given_up;
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.life == *from) {
+            entry.changes = progress.changes.saturating_add(progress.is_given_up.into());
+            entry.was_given_up = progress.is_given_up;
         }
     }
 
@@ -255,12 +261,12 @@ impl Note {
     }
 }
 
-impl Seat {
+impl MemberEntry {
     fn of(member: &Member, until: Epoch) -> Self {
         Self {
             life: member.id.clone(),
             addr: Arc::clone(&member.addr),
-            folder: member.folder,
+            store: member.store,
             site: member.site,
             until,
             changes: 0,

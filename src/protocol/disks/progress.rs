@@ -24,8 +24,8 @@ pub struct Progress {
     pub base: Epoch,
     /// The durable [`Note::purged`](super::Note::purged).
     pub purged: Epoch,
-    /// The durable [`Note::horizon`](super::Note::horizon).
-    pub horizon: Epoch,
+    /// The durable [`Note::gc_epoch`](super::Note::gc_epoch).
+    pub gc_epoch: Epoch,
     /// Whether the disk has completed no checkpoint for so long that nobody should wait for it.
     pub is_given_up: bool,
     /// The sender's latest sync round in this view.
@@ -38,8 +38,8 @@ pub struct Progress {
     pub is_stopping: bool,
     /// Whether a full shutdown is under way.
     pub stops_all: bool,
-    /// The [drain phase](super::Waves) of a stopping sender. It is 0 if the sender hands over, and
+    /// The [drain phase](super::DrainPhases) of a stopping sender. It is 0 if the sender hands over, and
     /// in releases up to 0.2.6.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub wave: u8,
+    pub drain_phase: u8,
 }

@@ -8,28 +8,31 @@
 //! while: see `settling.rs`. So a compaction ends only when everything that was dropped before its
 //! last record may be removed.
 //!
-//! [`Rewrite`] owns the progress of one compaction. The writer thread drives it.
+//! [`Compaction`] owns the progress of one compaction. The writer thread drives it.
 
-use crate::protocol::engine::{CutEnd, Walk};
+use crate::protocol::engine::{CheckpointEnd, Walk};
 
 /// Throttles compaction: how much of its table a shard walks per checkpoint. See [`Walk::steps`].
 const STEPS: usize = 128 * 1024;
 
 /// A compaction in progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Rewrite {
+pub struct Compaction {
     walk: Walk,
     /// The checkpoint in which the last shard wrote its last record.
     walked: Option<u64>,
 }
 
-impl Rewrite {
+impl Compaction {
     /// Begins a compaction with that checkpoint. It `is_urgent` if the files lack records: then
     /// this one checkpoint writes all of them.
-    pub fn begin(cut: u64, is_urgent: bool) -> Self {
+    pub fn begin(checkpoint: u64, is_urgent: bool) -> Self {
         let steps = if is_urgent { usize::MAX } else { STEPS };
         Self {
-            walk: Walk { since: cut, steps },
+            walk: Walk {
+                since: checkpoint,
+                steps,
+            },
             walked: None,
         }
     }
@@ -41,9 +44,9 @@ impl Rewrite {
 
     /// Handles the shards' results of that checkpoint, which is durable. Returns whether the old
     /// files may be deleted.
-    pub fn ends_with(&mut self, cut: u64, ends: &[CutEnd]) -> bool {
+    pub fn ends_with(&mut self, checkpoint: u64, ends: &[CheckpointEnd]) -> bool {
         let has_walked = ends.iter().all(|end| end.has_walked);
-        self.walked = has_walked.then(|| self.walked.unwrap_or(cut));
+        self.walked = has_walked.then(|| self.walked.unwrap_or(checkpoint));
         let oldest = ends.iter().filter_map(|end| end.oldest_held).min();
         // A record that is dropped during a checkpoint belongs to the next one.
         self.walked

@@ -22,28 +22,28 @@
 //! - *The latest manifest has the open losses and outages.* An outage ends when all its stores are
 //!   present with all their copies, and continues otherwise.
 //!
-//! [`Roll`] is a pure function of the stores. It has no state of its own.
+//! [`RecoveryPlan`] is a pure function of the stores. It has no state of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::note::{Folder, Note, Seat};
+use super::note::{Manifest, MemberEntry, StoreInfo};
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::site::{self, Site};
-use crate::protocol::types::{ClusterId, Epoch, FolderId, NodeId, NodeName};
+use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName, StoreId};
 use crate::protocol::view::{Restored, View};
 
 /// The stores that are present, and their merged manifests.
 #[derive(Debug)]
-pub struct Roll<'a> {
+pub struct RecoveryPlan<'a> {
     cluster: ClusterId,
     /// Each store, with the incarnation that has it now.
-    there: Vec<(&'a NodeId, &'a Folder)>,
+    there: Vec<(&'a NodeId, &'a StoreInfo)>,
     /// Members of the base view, and all who joined later.
-    seats: Vec<Seat>,
+    entries: Vec<MemberEntry>,
     latest: Epoch,
     base: Epoch,
-    horizon: Epoch,
+    gc_epoch: Epoch,
     backups: usize,
     planted: Planted,
 }
@@ -54,7 +54,7 @@ pub enum Absence {
     /// Its node is not present.
     NotThere,
     /// A node of that name is present, but with an empty or a different store.
-    OtherFolder,
+    OtherStore,
     /// The store is present, but has fewer changes than it once had.
     OldCopy,
     /// The store is present, but could revive deleted actors.
@@ -63,30 +63,37 @@ pub enum Absence {
     Damaged,
 }
 
-impl<'a> Roll<'a> {
+impl<'a> RecoveryPlan<'a> {
     /// Compares these stores. The contents of other clusters' stores are ignored.
-    pub fn of(cluster: ClusterId, there: Vec<(&'a NodeId, &'a Folder)>, planted: Planted) -> Self {
-        let notes = || {
-            let notes = there.iter().map(|(_, folder)| folder.note());
-            notes.filter(|note| note.is_of(cluster))
+    pub fn of(
+        cluster: ClusterId,
+        there: Vec<(&'a NodeId, &'a StoreInfo)>,
+        planted: Planted,
+    ) -> Self {
+        let manifests = || {
+            let manifests = there.iter().map(|(_, store)| store.manifest());
+            manifests.filter(|manifest| manifest.is_of(cluster))
         };
-        let latest_of = |epoch: fn(&Note) -> Epoch| notes().map(epoch).max().unwrap_or_default();
+        let latest_of =
+            |epoch: fn(&Manifest) -> Epoch| manifests().map(epoch).max().unwrap_or_default();
         let (latest, base) = (latest_of(|it| it.epoch), latest_of(|it| it.base));
         let from = match planted.has(Defect::LossFromLatest) {
             true => latest,
             false => base,
         };
-        let mut seats = merged(notes());
-        seats.retain(|seat| seat.until >= from);
+        let mut entries = merged(manifests());
+        entries.retain(|entry| entry.until >= from);
         // If the number of backups has changed since the base, some copies were placed with the
         // lower number.
-        let backups = notes().filter(|it| it.epoch >= base).map(|it| it.backups);
+        let backups = manifests()
+            .filter(|it| it.epoch >= base)
+            .map(|it| it.backups);
         Self {
-            horizon: latest_of(|it| it.horizon),
+            gc_epoch: latest_of(|it| it.gc_epoch),
             backups: backups.min().unwrap_or_default() as usize,
             cluster,
             there,
-            seats,
+            entries,
             latest,
             base,
             planted,
@@ -99,8 +106,8 @@ impl<'a> Roll<'a> {
     }
 
     /// Members of the base view, and all who joined later.
-    pub fn seats(&self) -> &[Seat] {
-        &self.seats
+    pub fn entries(&self) -> &[MemberEntry] {
+        &self.entries
     }
 
     /// The latest epoch in any manifest or record.
@@ -108,8 +115,8 @@ impl<'a> Roll<'a> {
         let ours = self
             .there
             .iter()
-            .filter(|(_, it)| it.note().is_of(self.cluster));
-        let generations = ours.map(|(_, folder)| folder.found.generation);
+            .filter(|(_, it)| it.manifest().is_of(self.cluster));
+        let generations = ours.map(|(_, store)| store.found.generation);
         generations.fold(self.latest, Epoch::max)
     }
 
@@ -123,9 +130,9 @@ impl<'a> Roll<'a> {
     pub fn restore(&self, waiting: &View, epoch: Epoch) -> View {
         let is_lossy = self.is_lossy();
         let takes_all = is_lossy && !self.planted.has(Defect::OutdatedLeftOut);
-        let counts = |it: &Folder| self.has_disk(it) || takes_all && self.is_readable(it);
-        let has_previous = |it: &Folder| {
-            let is_fresh = |purged| takes_all || purged >= self.horizon;
+        let counts = |it: &StoreInfo| self.has_disk(it) || takes_all && self.is_readable(it);
+        let has_previous = |it: &StoreInfo| {
+            let is_fresh = |purged| takes_all || purged >= self.gc_epoch;
             self.is_readable(it) && it.found.previous.is_some_and(is_fresh)
         };
         let ours = self.there.iter().filter(|(_, it)| counts(it));
@@ -138,7 +145,7 @@ impl<'a> Roll<'a> {
             missing: self.left_out(),
             is_lossy,
             previous: self.lives(has_previous),
-            changes: ours.map(|(_, it)| (it.id, it.note().changes)).collect(),
+            changes: ours.map(|(_, it)| (it.id, it.manifest().changes)).collect(),
         });
         if view.tracks_losses() {
             self.carry_losses(&mut view);
@@ -154,15 +161,15 @@ impl<'a> Roll<'a> {
     /// The incarnations whose records are used only if an operator accepts the loss, each with the
     /// reason. Empty unless data may be lost.
     pub fn outdated(&self) -> Vec<(&NodeId, Absence)> {
-        let why = |folder: &Folder| {
-            let found = &folder.found;
-            let is_outdated = found.has_records && !self.has_disk(folder)
-                || found.previous.is_some_and(|purged| purged < self.horizon);
+        let why = |store: &StoreInfo| {
+            let found = &store.found;
+            let is_outdated = found.has_records && !self.has_disk(store)
+                || found.previous.is_some_and(|purged| purged < self.gc_epoch);
             let why = match found.is_damaged {
                 true => Absence::Damaged,
                 false => Absence::Outdated,
             };
-            (is_outdated && self.is_readable(folder)).then_some(why)
+            (is_outdated && self.is_readable(store)).then_some(why)
         };
         let there = self.there.iter();
         let mut outdated = Vec::from_iter(there.filter_map(|(life, it)| Some((*life, why(it)?))));
@@ -174,50 +181,53 @@ impl<'a> Roll<'a> {
 
     /// The incarnations whose memory is used.
     pub fn memories(&self) -> Vec<NodeId> {
-        self.lives(|folder| self.has_memory(folder))
+        self.lives(|store| self.has_memory(store))
     }
 
     /// The incarnations that bring all their copies of the base view.
     pub fn holders(&self) -> Vec<NodeId> {
-        let whole = Vec::from_iter(self.seats.iter().filter(|seat| self.is_whole(seat)));
-        self.lives(|folder| whole.iter().any(|seat| seat.folder == Some(folder.id)))
+        let whole = Vec::from_iter(self.entries.iter().filter(|entry| self.is_whole(entry)));
+        self.lives(|store| whole.iter().any(|entry| entry.store == Some(store.id)))
     }
 
     /// The incarnations whose stores lack changes, or have been in no view since the base.
     pub fn behind(&self) -> Vec<NodeId> {
-        self.lives(|folder| {
-            let mut seats = self
-                .seats
+        self.lives(|store| {
+            let mut entries = self
+                .entries
                 .iter()
-                .filter(|it| it.folder == Some(folder.id))
+                .filter(|it| it.store == Some(store.id))
                 .peekable();
-            seats.peek().is_none() || seats.any(|seat| !self.is_brought(seat))
+            entries.peek().is_none() || entries.any(|entry| !self.is_brought(entry))
         })
     }
 
     /// Whether some node has kept running since its last view.
     pub fn has_survivor(&self) -> bool {
-        self.there.iter().any(|(_, folder)| folder.has_memory)
+        self.there.iter().any(|(_, store)| store.has_memory)
     }
 
     /// The members that do not bring everything that they had, each as its last incarnation.
-    pub fn missing(&self) -> Vec<&Seat> {
+    pub fn missing(&self) -> Vec<&MemberEntry> {
         self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
     /// The members that the recovering view reports as missing. After a possible loss, these
     /// include those whose last checkpoint failed.
     pub fn left_out(&self) -> Vec<NodeId> {
-        let seats = if self.is_lossy() {
+        let entries = if self.is_lossy() {
             self.lacking()
         } else {
             self.missing()
         };
-        seats.into_iter().map(|seat| seat.life.clone()).collect()
+        entries
+            .into_iter()
+            .map(|entry| entry.life.clone())
+            .collect()
     }
 
     /// The missing members, and those whose last checkpoint failed.
-    fn lacking(&self) -> Vec<&Seat> {
+    fn lacking(&self) -> Vec<&MemberEntry> {
         let missing = self.missing();
         self.last_lives(|it| missing.contains(&it) || self.has_refused(it))
     }
@@ -238,14 +248,14 @@ impl<'a> Roll<'a> {
     }
 
     /// The stores to wait for.
-    pub fn awaited(&self) -> Vec<(&Seat, Absence)> {
+    pub fn awaited(&self) -> Vec<(&MemberEntry, Absence)> {
         let is_lossy = self.is_lossy();
-        let is_needed = |seat: &&Seat| {
-            is_lossy || seat.until == self.latest && !self.planted.has(Defect::LatestUnawaited)
+        let is_needed = |entry: &&MemberEntry| {
+            is_lossy || entry.until == self.latest && !self.planted.has(Defect::LatestUnawaited)
         };
         let needed = self.missing().into_iter().filter(is_needed);
         needed
-            .filter_map(|seat| Some((seat, self.absence(seat)?)))
+            .filter_map(|entry| Some((entry, self.absence(entry)?)))
             .collect()
     }
 
@@ -257,29 +267,33 @@ impl<'a> Roll<'a> {
 
     /// Whether the stores of a majority of the latest view are present.
     pub fn has_majority(&self) -> bool {
-        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
+        let (there, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
         2 * there > members
     }
 
     /// Whether the stores of all members of the latest view are present, and nothing is lost.
     pub fn has_everybody(&self) -> bool {
-        let (there, members) = self.count_members(|seat| self.folders_of(seat).next().is_some());
+        let (there, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
         there == members && !self.is_lossy()
     }
 
     /// Copies the losses and outages of the latest manifests into `view`, and records which missing
     /// stores are back.
     fn carry_losses(&self, view: &mut View) {
-        let notes = self.there.iter().map(|(_, folder)| folder.note());
-        let latest = notes.filter(|note| note.is_of(self.cluster) && note.epoch == self.latest);
+        let manifests = self.there.iter().map(|(_, store)| store.manifest());
+        let latest = manifests
+            .filter(|manifest| manifest.is_of(self.cluster) && manifest.epoch == self.latest);
         let recovery = view.recovery.get_or_insert_default();
         (recovery.losses, recovery.outages) = Default::default();
         // Before all members had this rule, each recorded only the losses that it had seen itself.
-        let losses: BTreeSet<_> = latest.clone().flat_map(|note| &note.losses).collect();
+        let losses: BTreeSet<_> = latest
+            .clone()
+            .flat_map(|manifest| &manifest.losses)
+            .collect();
         losses
             .into_iter()
             .for_each(|it| view.report_loss(it.clone()));
-        for outage in latest.take(1).flat_map(|note| &note.outages) {
+        for outage in latest.take(1).flat_map(|manifest| &manifest.outages) {
             let absent = outage.absent.iter();
             let absent = Vec::from_iter(absent.map(|it| self.look_for(it, outage, view.epoch)));
             // If a store lacks copies, another one may have the only copy of a key. Then the outage lasts until the disks have all copies.
@@ -295,108 +309,111 @@ impl<'a> Roll<'a> {
     /// Updates the entry of a missing member: whether its store is present in `epoch`, complete
     /// except for its last changes.
     fn look_for(&self, absent: &Absent, outage: &Outage, epoch: Epoch) -> Absent {
-        let found = self.there.iter().find(|(life, folder)| {
-            let (found, note) = (&folder.found, folder.note());
-            let is_on_disk = self.has_disk(folder)
+        let found = self.there.iter().find(|(life, store)| {
+            let (found, manifest) = (&store.found, store.manifest());
+            let is_on_disk = self.has_disk(store)
                 && !found.has_refused
-                && note.begun <= absent.until
-                && note.changes >= absent.changes;
-            let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(folder);
+                && manifest.begun <= absent.until
+                && manifest.changes >= absent.changes;
+            let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(store);
             // The member had just joined, and vanished before its first checkpoint.
-            let had_nothing = absent.changes == 0 && is_at_rest(folder) && !found.has_refused;
-            absent.folder == Some(folder.id) && (is_on_disk || is_in_memory || had_nothing)
+            let had_nothing = absent.changes == 0 && is_at_rest(store) && !found.has_refused;
+            absent.store == Some(store.id) && (is_on_disk || is_in_memory || had_nothing)
         });
         // A base from within the outage says nothing about the keys that are waiting.
-        let has_all = |folder: &Folder| {
-            let bases = outage.base.max(folder.note().begun)..outage.since;
-            absent.has_all || self.has_disk(folder) && bases.contains(&folder.note().base)
+        let has_all = |store: &StoreInfo| {
+            let bases = outage.base.max(store.manifest().begun)..outage.since;
+            absent.has_all || self.has_disk(store) && bases.contains(&store.manifest().base)
         };
         Absent {
             back: found.map(|(life, _)| (*life).clone()),
-            has_all: found.is_some_and(|(_, folder)| has_all(folder)),
+            has_all: found.is_some_and(|(_, store)| has_all(store)),
             until: found.map_or(absent.until, |_| epoch),
             ..absent.clone()
         }
     }
 
-    fn is_readable(&self, folder: &Folder) -> bool {
-        folder.note().is_of(self.cluster) && folder.is_read != Some(false)
+    fn is_readable(&self, store: &StoreInfo) -> bool {
+        store.manifest().is_of(self.cluster) && store.is_read != Some(false)
     }
 
     /// Whether the records of the store can be merged without reviving a deleted actor.
-    fn has_disk(&self, folder: &Folder) -> bool {
+    fn has_disk(&self, store: &StoreInfo) -> bool {
         let is_fresh =
-            folder.note().purged >= self.horizon || self.planted.has(Defect::StaleFolderCounts);
-        self.is_readable(folder) && is_fresh && !folder.found.is_damaged
+            store.manifest().purged >= self.gc_epoch || self.planted.has(Defect::StaleStoreCounts);
+        self.is_readable(store) && is_fresh && !store.found.is_damaged
     }
 
-    fn has_memory(&self, folder: &Folder) -> bool {
-        let note = folder.note();
-        folder.has_memory && note.is_of(self.cluster) && note.epoch >= self.horizon
+    fn has_memory(&self, store: &StoreInfo) -> bool {
+        let manifest = store.manifest();
+        store.has_memory && manifest.is_of(self.cluster) && manifest.epoch >= self.gc_epoch
     }
 
     /// Whether that member's data is present, except for its last changes.
-    fn is_brought(&self, seat: &Seat) -> bool {
-        self.there.iter().any(|(life, folder)| {
-            let is_on_disk = self.has_disk(folder)
-                && folder.note().begun <= seat.until
-                && folder.note().epoch >= self.base
-                && !self.is_behind(folder, seat);
+    fn is_brought(&self, entry: &MemberEntry) -> bool {
+        self.there.iter().any(|(life, store)| {
+            let is_on_disk = self.has_disk(store)
+                && store.manifest().begun <= entry.until
+                && store.manifest().epoch >= self.base
+                && !self.is_behind(store, entry);
             // Since the base, the node may have dropped records from memory that only its disk has
             // kept.
-            let is_in_memory = **life == seat.life
-                && self.has_memory(folder)
-                && (self.has_disk(folder) || folder.note().epoch == self.base);
-            seat.folder == Some(folder.id) && (is_on_disk || is_in_memory)
+            let is_in_memory = **life == entry.life
+                && self.has_memory(store)
+                && (self.has_disk(store) || store.manifest().epoch == self.base);
+            entry.store == Some(store.id) && (is_on_disk || is_in_memory)
         })
     }
 
     /// Whether that member has lost its memory, and the last checkpoint of its store failed.
-    fn has_refused(&self, seat: &Seat) -> bool {
-        let has_refused = |folder: &Folder| folder.found.has_refused && !folder.has_memory;
-        self.folders_of(seat).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
+    fn has_refused(&self, entry: &MemberEntry) -> bool {
+        let has_refused = |store: &StoreInfo| store.found.has_refused && !store.has_memory;
+        self.stores_of(entry).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
     }
 
     /// Whether that member brings all its copies of the base. A store that was emptied after the
     /// base has only what has reached it since.
-    fn is_whole(&self, seat: &Seat) -> bool {
-        self.is_brought(seat) && self.folders_of(seat).any(|it| it.note().begun <= self.base)
+    fn is_whole(&self, entry: &MemberEntry) -> bool {
+        self.is_brought(entry)
+            && self
+                .stores_of(entry)
+                .any(|it| it.manifest().begun <= self.base)
     }
 
     /// Whether that member had just joined, so that no manifest records a change on its disk, and
     /// its store is present with all that it ever had.
-    fn had_nothing(&self, seat: &Seat) -> bool {
-        seat.changes == 0 && self.folders_of(seat).any(is_at_rest)
+    fn had_nothing(&self, entry: &MemberEntry) -> bool {
+        entry.changes == 0 && self.stores_of(entry).any(is_at_rest)
     }
 
-    fn is_behind(&self, folder: &Folder, seat: &Seat) -> bool {
-        folder.note().changes < seat.changes && !self.planted.has(Defect::OldCopyUnseen)
+    fn is_behind(&self, store: &StoreInfo, entry: &MemberEntry) -> bool {
+        store.manifest().changes < entry.changes && !self.planted.has(Defect::OldCopyUnseen)
     }
 
     /// Why to wait for that member's store. None if waiting cannot bring a better one.
-    fn absence(&self, seat: &Seat) -> Option<Absence> {
-        seat.folder?;
-        if let Some(folder) = self.folders_of(seat).next() {
-            let has_reason = seat.was_given_up || folder.found.is_damaged;
-            return (self.is_behind(folder, seat) && !has_reason).then_some(Absence::OldCopy);
+    fn absence(&self, entry: &MemberEntry) -> Option<Absence> {
+        entry.store?;
+        if let Some(store) = self.stores_of(entry).next() {
+            let has_reason = entry.was_given_up || store.found.is_damaged;
+            return (self.is_behind(store, entry) && !has_reason).then_some(Absence::OldCopy);
         }
-        let is_named = |(life, _): &(&NodeId, &Folder)| life.name == seat.life.name;
+        let is_named = |(life, _): &(&NodeId, &StoreInfo)| life.name == entry.life.name;
         Some(match self.there.iter().any(is_named) {
-            true => Absence::OtherFolder,
+            true => Absence::OtherStore,
             false => Absence::NotThere,
         })
     }
 
     /// Whether each actor has a copy left without these members: see `placement.rs`.
-    fn stands(&self, missing: &[&Seat]) -> bool {
-        let holders: BTreeSet<_> = self.seats.iter().map(holder).collect();
+    fn stands(&self, missing: &[&MemberEntry]) -> bool {
+        let holders: BTreeSet<_> = self.entries.iter().map(holder).collect();
         let machines = || {
-            let gone: Option<Vec<Site>> = missing.iter().map(|seat| seat.site).collect();
+            let gone: Option<Vec<Site>> = missing.iter().map(|entry| entry.site).collect();
             // Only the members of the base view had all their copies.
-            let of_base = self.seats.iter().filter(|it| {
+            let of_base = self.entries.iter().filter(|it| {
                 missing.iter().any(|gone| holder(gone) == holder(it)) || self.is_whole(it)
             });
-            let all: Option<Vec<Site>> = of_base.map(|seat| seat.site).collect();
+            let all: Option<Vec<Site>> = of_base.map(|entry| entry.site).collect();
             Some(site::stands(self.backups, &gone?, &all?))
         };
         missing.len() <= self.backups && missing.len() < holders.len()
@@ -405,25 +422,29 @@ impl<'a> Roll<'a> {
 
     /// Returns how many members of the latest view satisfy the condition, and how many members it
     /// has.
-    fn count_members(&self, holds: impl Fn(&Seat) -> bool) -> (usize, usize) {
-        let members = || self.seats.iter().filter(|seat| seat.until == self.latest);
+    fn count_members(&self, holds: impl Fn(&MemberEntry) -> bool) -> (usize, usize) {
+        let members = || {
+            self.entries
+                .iter()
+                .filter(|entry| entry.until == self.latest)
+        };
         (members().filter(|it| holds(it)).count(), members().count())
     }
 
     /// The member entries that satisfy the condition, only the last one of each member.
-    fn last_lives(&self, holds: impl Fn(&Seat) -> bool) -> Vec<&Seat> {
-        let seats = self.seats.iter().filter(|seat| holds(seat));
-        let by_holder: BTreeMap<_, _> = seats.map(|seat| (holder(seat), seat)).collect();
+    fn last_lives(&self, holds: impl Fn(&MemberEntry) -> bool) -> Vec<&MemberEntry> {
+        let entries = self.entries.iter().filter(|entry| holds(entry));
+        let by_holder: BTreeMap<_, _> = entries.map(|entry| (holder(entry), entry)).collect();
         by_holder.into_values().collect()
     }
 
-    fn folders_of(&self, seat: &Seat) -> impl Iterator<Item = &Folder> {
-        let folders = self.there.iter().map(|(_, folder)| *folder);
-        folders.filter(move |folder| seat.folder == Some(folder.id))
+    fn stores_of(&self, entry: &MemberEntry) -> impl Iterator<Item = &StoreInfo> {
+        let stores = self.there.iter().map(|(_, store)| *store);
+        stores.filter(move |store| entry.store == Some(store.id))
     }
 
-    fn lives(&self, counts: impl Fn(&Folder) -> bool) -> Vec<NodeId> {
-        let counting = self.there.iter().filter(|(_, folder)| counts(folder));
+    fn lives(&self, counts: impl Fn(&StoreInfo) -> bool) -> Vec<NodeId> {
+        let counting = self.there.iter().filter(|(_, store)| counts(store));
         let lives: BTreeSet<&NodeId> = counting.map(|(life, _)| *life).collect();
         lives.into_iter().cloned().collect()
     }
@@ -431,26 +452,26 @@ impl<'a> Roll<'a> {
 
 /// Merges the member entries of all manifests, keeping the latest values. They are sorted by when
 /// the members left.
-fn merged<'a>(notes: impl Iterator<Item = &'a Note>) -> Vec<Seat> {
-    let mut seats: BTreeMap<&NodeId, Seat> = BTreeMap::new();
-    for seat in notes.flat_map(|note| &note.seats) {
-        let known = seats.entry(&seat.life).or_insert_with(|| seat.clone());
-        known.until = known.until.max(seat.until);
+fn merged<'a>(manifests: impl Iterator<Item = &'a Manifest>) -> Vec<MemberEntry> {
+    let mut entries: BTreeMap<&NodeId, MemberEntry> = BTreeMap::new();
+    for entry in manifests.flat_map(|manifest| &manifest.entries) {
+        let known = entries.entry(&entry.life).or_insert_with(|| entry.clone());
+        known.until = known.until.max(entry.until);
         (known.changes, known.was_given_up) =
-            (known.changes, known.was_given_up).max((seat.changes, seat.was_given_up));
+            (known.changes, known.was_given_up).max((entry.changes, entry.was_given_up));
     }
-    let mut seats: Vec<Seat> = seats.into_values().collect();
-    seats.sort_by_key(|seat| seat.until);
-    seats
+    let mut entries: Vec<MemberEntry> = entries.into_values().collect();
+    entries.sort_by_key(|entry| entry.until);
+    entries
 }
 
 /// Whether the store's node has lost its memory, and the store has everything that was written to
 /// it.
-fn is_at_rest(folder: &Folder) -> bool {
-    !folder.has_memory && folder.is_read != Some(false) && !folder.found.is_damaged
+fn is_at_rest(store: &StoreInfo) -> bool {
+    !store.has_memory && store.is_read != Some(false) && !store.found.is_damaged
 }
 
 /// What identifies a member across incarnations: its store, or else its name.
-fn holder(seat: &Seat) -> Result<FolderId, &NodeName> {
-    seat.folder.ok_or(&seat.life.name)
+fn holder(entry: &MemberEntry) -> Result<StoreId, &NodeName> {
+    entry.store.ok_or(&entry.life.name)
 }

@@ -35,11 +35,11 @@ pub(super) struct Rounds {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Peer {
-    has_folder: bool,
+    has_store: bool,
     /// The progress last received from it, and when.
     heard: (Progress, Millis),
     /// Its latest round when our last checkpoint began.
-    in_cut: u64,
+    in_checkpoint: u64,
     /// Its latest round that our disk has caught up with.
     answered: u64,
     /// The urgent fields ([`news`]) of our last ping to it.
@@ -48,7 +48,7 @@ struct Peer {
 
 impl Rounds {
     pub(super) fn install(&mut self, me: &NodeId, view: &View) {
-        let is_on = view.members.iter().any(|member| member.folder.is_some());
+        let is_on = view.members.iter().any(|member| member.store.is_some());
         let others = view.members.iter().filter(|it| is_on && it.id != *me);
         let peers = others.map(|member| {
             let (before, at) = self
@@ -64,7 +64,7 @@ impl Rounds {
                 ..before
             };
             let peer = Peer {
-                has_folder: member.folder.is_some(),
+                has_store: member.store.is_some(),
                 heard: (of_disk, at),
                 ..Peer::default()
             };
@@ -104,21 +104,21 @@ impl Rounds {
     /// Records that a checkpoint begins.
     pub(super) fn on_ordered(&mut self) {
         for peer in self.peers.values_mut() {
-            peer.in_cut = peer.heard.0.asks;
+            peer.in_checkpoint = peer.heard.0.asks;
         }
     }
 
     /// Records that the last checkpoint is durable.
     pub(super) fn on_written(&mut self) {
         for peer in self.peers.values_mut() {
-            peer.answered = peer.in_cut;
+            peer.answered = peer.in_checkpoint;
         }
     }
 
     /// The latest progress of each other member with a store.
     pub(super) fn disks(&self) -> impl Iterator<Item = &Progress> {
-        let with_folder = self.peers.values().filter(|peer| peer.has_folder);
-        with_folder.map(|peer| &peer.heard.0)
+        let with_store = self.peers.values().filter(|peer| peer.has_store);
+        with_store.map(|peer| &peer.heard.0)
     }
 
     /// How many disks of the other members are given up.
@@ -130,7 +130,7 @@ impl Rounds {
     /// arrived.
     pub(super) fn members(&self) -> impl Iterator<Item = (&NodeId, Option<(Progress, Millis)>)> {
         let peers = self.peers.iter();
-        peers.map(|(id, peer)| (id, peer.has_folder.then_some(peer.heard)))
+        peers.map(|(id, peer)| (id, peer.has_store.then_some(peer.heard)))
     }
 
     /// Returns the members that lack an urgent update of our progress, and marks them as notified.

@@ -23,10 +23,10 @@
 //! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups.
 //!   Then the other disks do not have everything, and all disks keep what they have.
 //!
-//! [`Settling`] owns the GC progress of the installed view. It advances the epochs of the manifest,
+//! [`Gc`] owns the GC progress of the installed view. It advances the epochs of the manifest,
 //! and begins sync rounds.
 
-use super::cuts::Cuts;
+use super::cuts::Checkpoints;
 use super::interface::Effect;
 use super::rounds::Rounds;
 use crate::protocol::defect::{Defect, Planted};
@@ -34,20 +34,20 @@ use crate::protocol::view::View;
 
 /// The GC progress of the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Settling {
+pub(super) struct Gc {
     /// Whether the barrier is complete.
     is_synced: bool,
     /// The first checkpoint after the barrier. None on a node without a store.
-    first_cut: Option<u64>,
+    first_checkpoint: Option<u64>,
     /// The sync round in progress, and the checkpoint after which it began.
     round: Option<(u64, u64)>,
     has_notified_shards: bool,
 }
 
-impl Settling {
-    pub(super) fn on_synced(&mut self, cuts: Option<&mut Cuts>) {
+impl Gc {
+    pub(super) fn on_synced(&mut self, checkpoints: Option<&mut Checkpoints>) {
         if !std::mem::replace(&mut self.is_synced, true) {
-            self.first_cut = cuts.map(Cuts::hurry);
+            self.first_checkpoint = checkpoints.map(Checkpoints::hurry);
         }
     }
 
@@ -57,11 +57,19 @@ impl Settling {
 
     /// Begins a sync round after a checkpoint, if the view is not the base yet, or the disk has
     /// records to remove.
-    pub(super) fn on_written(&mut self, cut: u64, holds: bool, cuts: &Cuts, rounds: &mut Rounds) {
-        let follows_barrier = self.first_cut.is_some_and(|first| cut >= first);
-        let lacks_base = cuts.note().base < cuts.note().epoch;
+    pub(super) fn on_written(
+        &mut self,
+        checkpoint: u64,
+        holds: bool,
+        checkpoints: &Checkpoints,
+        rounds: &mut Rounds,
+    ) {
+        let follows_barrier = self
+            .first_checkpoint
+            .is_some_and(|first| checkpoint >= first);
+        let lacks_base = checkpoints.manifest().base < checkpoints.manifest().epoch;
         if follows_barrier && self.round.is_none() && (lacks_base || holds) {
-            self.round = Some((rounds.ask(lacks_base), cut));
+            self.round = Some((rounds.ask(lacks_base), checkpoint));
         }
     }
 
@@ -69,42 +77,46 @@ impl Settling {
     pub(super) fn drive(
         &mut self,
         view: &View,
-        cuts: &mut Cuts,
+        checkpoints: &mut Checkpoints,
         rounds: &Rounds,
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
         if planted.has(Defect::RemovedAtOnce) {
-            cuts.release(u64::MAX);
+            checkpoints.release(u64::MAX);
         }
-        let given_up = rounds.given_up() + usize::from(cuts.is_given_up());
+        let given_up = rounds.given_up() + usize::from(checkpoints.is_given_up());
         if !self.is_synced || given_up as u64 > view.terms.backups {
             return;
         }
         let is_answered = |(round, _): &mut (u64, u64)| {
             rounds.is_answered(*round) || planted.has(Defect::BaseWithoutRound)
         };
-        if let Some((_, cut)) = self.round.take_if(is_answered) {
-            cuts.release(cut);
-            if cuts.note().base < view.epoch {
-                cuts.note_mut().settle();
-                cuts.note_mut().purged = view.epoch;
-                cuts.hurry();
+        if let Some((_, checkpoint)) = self.round.take_if(is_answered) {
+            checkpoints.release(checkpoint);
+            if checkpoints.manifest().base < view.epoch {
+                checkpoints.manifest_mut().settle();
+                checkpoints.manifest_mut().purged = view.epoch;
+                checkpoints.hurry();
             }
         }
         // A sole member may be lost with its store. Then the stores of the earlier members must
         // still be usable.
         let mut working = rounds.disks().filter(|it| !it.is_given_up).peekable();
         let has_company = view.members.len() > 1;
-        let misses_nobody = view.outages().is_empty() || planted.has(Defect::HorizonMovesInOutage);
-        let is_purged = if cuts.is_given_up() {
-            working.peek().is_some() && working.all(|it| it.horizon == view.epoch)
+        let misses_nobody = view.outages().is_empty() || planted.has(Defect::GcDuringOutage);
+        let is_purged = if checkpoints.is_given_up() {
+            working.peek().is_some() && working.all(|it| it.gc_epoch == view.epoch)
         } else {
             let are_purged = working.all(|it| it.purged == view.epoch);
-            if has_company && misses_nobody && are_purged && cuts.written().base == view.epoch {
-                cuts.note_mut().horizon = view.epoch;
+            if has_company
+                && misses_nobody
+                && are_purged
+                && checkpoints.written().base == view.epoch
+            {
+                checkpoints.manifest_mut().gc_epoch = view.epoch;
             }
-            cuts.written().horizon == view.epoch
+            checkpoints.written().gc_epoch == view.epoch
         };
         if is_purged && !std::mem::replace(&mut self.has_notified_shards, true) {
             out.push(Effect::Purged(view.epoch));

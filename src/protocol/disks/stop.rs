@@ -5,7 +5,7 @@
 //!
 //! If all members handed over, the last ones would need memory for everything. So a node first
 //! announces that it is stopping, and waits for [`TOGETHER`]. If all members have working disks and
-//! announce the same, nobody hands over. They drain their last casts ([`Waves`]), and each writes
+//! announce the same, nobody hands over. They drain their last casts ([`DrainPhases`]), and each writes
 //! its final checkpoint. An operator can request a full shutdown on any member.
 //!
 //! [`Stop`] owns the progress of this node's shutdown. It reads the progress that the members have
@@ -13,7 +13,7 @@
 
 use super::interface::{Effect, Ending};
 use super::rounds::Rounds;
-use super::waves::{Step, Waves};
+use super::waves::{DrainPhases, Step};
 use crate::protocol::defect::Planted;
 use crate::protocol::types::Millis;
 use crate::protocol::view::View;
@@ -31,7 +31,7 @@ pub(super) struct Stop {
     since: Option<Millis>,
     /// The drain phases begin at that time. A node that hands over skips them: it starts no cast of
     /// a peer, and may be gone at any moment.
-    waves: Option<Waves>,
+    drain: Option<DrainPhases>,
     is_ordered: bool,
     /// The shutdown mode last reported to the driver.
     told: Option<Ending>,
@@ -40,7 +40,7 @@ pub(super) struct Stop {
 impl Stop {
     pub(super) fn begin(&mut self, now: Millis) {
         if self.since.is_none() {
-            (self.since, self.waves) = (Some(now), Some(Waves::FIRST));
+            (self.since, self.drain) = (Some(now), Some(DrainPhases::FIRST));
         }
     }
 
@@ -49,7 +49,7 @@ impl Stop {
     }
 
     pub(super) fn on_quiet(&mut self) {
-        self.waves.iter_mut().for_each(Waves::on_quiet);
+        self.drain.iter_mut().for_each(DrainPhases::on_quiet);
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -60,8 +60,8 @@ impl Stop {
         self.is_ordered
     }
 
-    pub(super) fn wave(&self) -> u8 {
-        self.waves.map_or(0, Waves::wave)
+    pub(super) fn drain_phase(&self) -> u8 {
+        self.drain.map_or(0, DrainPhases::phase)
     }
 
     /// Reports to the driver how this node shuts down, once that is decided. `is_given_up` refers
@@ -75,7 +75,7 @@ impl Stop {
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
-        let all_work = view.has_folders() && !is_given_up && rounds.given_up() == 0;
+        let all_work = view.has_stores() && !is_given_up && rounds.given_up() == 0;
         // The last member may hand over to a node that is about to join.
         let could_stop_together = all_work && view.members.len() > 1;
         let all_stop = self.is_stopping() && rounds.disks().all(|it| it.is_stopping);
@@ -91,7 +91,7 @@ impl Stop {
             },
             Some(waited) if could_stop_together && waited < TOGETHER && !view.waits() => None,
             Some(_) => {
-                self.waves = None;
+                self.drain = None;
                 Some(Ending::HandsOver)
             }
         };
@@ -104,10 +104,12 @@ impl Stop {
     /// Decides this node's next step in a full shutdown. A member that is in no drain phase stops
     /// at once, and nobody waits for it.
     fn step(&mut self, waited: Millis, rounds: &Rounds, planted: Planted) -> Option<Step> {
-        let Some(waves) = self.waves.as_mut().filter(|_| waited < ORDERED_MAX) else {
+        let Some(drain) = self.drain.as_mut().filter(|_| waited < ORDERED_MAX) else {
             return Some(Step::Stop);
         };
-        let others = rounds.disks().filter(|it| !it.is_stopping || it.wave > 0);
-        waves.step(others.map(|it| it.wave), planted)
+        let others = rounds
+            .disks()
+            .filter(|it| !it.is_stopping || it.drain_phase > 0);
+        drain.step(others.map(|it| it.drain_phase), planted)
     }
 }

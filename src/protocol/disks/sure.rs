@@ -14,7 +14,7 @@
 //! [`Sure`] owns the one wait in progress. It begins a sync round, and expedites the next
 //! checkpoint.
 
-use super::cuts::Cuts;
+use super::cuts::Checkpoints;
 use super::interface::Effect;
 use super::rounds::Rounds;
 use crate::protocol::defect::{Defect, Planted};
@@ -23,14 +23,14 @@ use crate::protocol::view::View;
 
 /// The batch of replies that waits for fsync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Sure {
+pub(super) struct DurableWait {
     /// The epoch of the earliest call in the batch. None if no reply waits.
     since: Option<Epoch>,
     /// The sync round and the local checkpoint that the batch waits for.
     awaited: Option<(u64, u64)>,
 }
 
-impl Sure {
+impl DurableWait {
     pub(super) fn begin(&mut self, since: Epoch) {
         (self.since, self.awaited) = (Some(since), None);
     }
@@ -42,14 +42,14 @@ impl Sure {
 
     /// Fails the wait. The replies may or may not be durable.
     pub(super) fn fail(&mut self, out: &mut Vec<Effect>) {
-        out.extend(self.since.take().map(|_| Effect::Sure(false)));
+        out.extend(self.since.take().map(|_| Effect::Durable(false)));
     }
 
     pub(super) fn drive(
         &mut self,
         view: &View,
         is_synced: bool,
-        cuts: Option<&mut Cuts>,
+        checkpoints: Option<&mut Checkpoints>,
         rounds: &mut Rounds,
         planted: Planted,
         out: &mut Vec<Effect>,
@@ -58,20 +58,22 @@ impl Sure {
         let restored = view.restored().map(|restored| restored.epoch);
         let is_unbroken =
             !view.waits() && view.lost_at().max(restored.unwrap_or_default()) <= since;
-        let all_work = view.has_folders() && rounds.given_up() == 0;
-        let cuts = cuts.filter(|cuts| cuts.is_attached() && !cuts.is_given_up());
-        let Some(cuts) = cuts.filter(|_| is_unbroken && all_work) else {
+        let all_work = view.has_stores() && rounds.given_up() == 0;
+        let checkpoints = checkpoints
+            .filter(|checkpoints| checkpoints.is_attached() && !checkpoints.is_given_up());
+        let Some(checkpoints) = checkpoints.filter(|_| is_unbroken && all_work) else {
             return self.fail(out);
         };
         if self.awaited.is_none() && (since == view.epoch || is_synced) {
-            self.awaited = Some((rounds.ask(true), cuts.hurry()));
+            self.awaited = Some((rounds.ask(true), checkpoints.hurry()));
         }
-        let is_written = |(round, cut)| {
-            cuts.has_written(cut) && (rounds.is_answered(round) || planted.has(Defect::SureOnOne))
+        let is_written = |(round, checkpoint)| {
+            checkpoints.has_written(checkpoint)
+                && (rounds.is_answered(round) || planted.has(Defect::DurableOnOne))
         };
         if self.awaited.is_some_and(is_written) {
             *self = Self::default();
-            out.push(Effect::Sure(true));
+            out.push(Effect::Durable(true));
         }
     }
 }

@@ -2,7 +2,7 @@
 //! explores all interleavings.
 
 use super::*;
-use crate::protocol::types::{ClusterId, FolderId, Member};
+use crate::protocol::types::{ClusterId, Member, StoreId};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -12,7 +12,7 @@ fn id(node: usize) -> NodeId {
 
 fn view(epoch: u64, nodes: &[usize]) -> View {
     let member = |node: &usize| Member {
-        folder: Some(FolderId(*node as u64)),
+        store: Some(StoreId(*node as u64)),
         ..Member::new(id(*node), "h:1")
     };
     View {
@@ -27,7 +27,7 @@ struct Three {
     view: View,
     nodes: Vec<Disks>,
     /// The pending checkpoint of each disk.
-    cuts: [Option<Box<Cut>>; 3],
+    checkpoints: [Option<Box<Checkpoint>>; 3],
     /// The nodes whose disks hang.
     hanging: Vec<usize>,
     /// Whether the checkpoints have records.
@@ -45,12 +45,12 @@ impl Three {
     }
 
     fn with(has_records: bool) -> Self {
-        let folder = |node| Folder::new(FolderId(node), Found::default());
+        let store = |node| StoreInfo::new(StoreId(node), Found::default());
         let mut three = Self {
             now: Millis(0),
             view: view(1, &[0]),
-            nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(folder(it)), Planted::NONE))),
-            cuts: Default::default(),
+            nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(store(it)), Planted::NONE))),
+            checkpoints: Default::default(),
             hanging: Vec::new(),
             has_records,
             casting: Vec::new(),
@@ -83,15 +83,20 @@ impl Three {
     }
 
     fn step(&mut self, node: usize) {
-        if let Some(cut) = self.cuts[node].take_if(|_| !self.hanging.contains(&node)) {
-            let written = Box::new(cut.written(self.has_records, false));
+        if let Some(checkpoint) = self.checkpoints[node].take_if(|_| !self.hanging.contains(&node))
+        {
+            let written = Box::new(checkpoint.written(self.has_records, false));
             self.nodes[node].handle(self.now, Input::Written(written));
         }
         let mut out = Vec::new();
         self.nodes[node].drive(self.now, &self.view, &mut out);
         for effect in out {
             match effect {
-                Effect::Cut(cut) => assert_eq!(self.cuts[node].replace(cut), None, "one at a time"),
+                Effect::Checkpoint(checkpoint) => assert_eq!(
+                    self.checkpoints[node].replace(checkpoint),
+                    None,
+                    "one at a time"
+                ),
                 Effect::AwaitQuiet if !self.casting.contains(&node) => {
                     self.give(node, Input::Quiet)
                 }
@@ -109,27 +114,27 @@ impl Three {
     }
 
     /// The store of that node, as its next process finds it.
-    fn folder(&self, node: usize) -> Folder {
-        let folder = self.nodes[node].folder().expect("a store");
-        Folder::new(folder.id, folder.found.clone())
+    fn store(&self, node: usize) -> StoreInfo {
+        let store = self.nodes[node].store().expect("a store");
+        StoreInfo::new(store.id, store.found.clone())
     }
 }
 
 /// The incarnations whose stores are restored.
-fn disks_of(roll: &Roll<'_>) -> Vec<NodeId> {
+fn disks_of(plan: &RecoveryPlan<'_>) -> Vec<NodeId> {
     let waiting = View::alone(ClusterId(1), Member::new(NodeId::new("z@h", 1), ""));
-    let view = roll.restore(&waiting.waiting(), Epoch(1 << 30));
+    let view = plan.restore(&waiting.waiting(), Epoch(1 << 30));
     view.restored().expect("it goes on").disks.clone()
 }
 
 /// The recovery plan for these stores: whom to wait for, whether data may be lost, and whose stores
 /// are restored.
-fn roll(folders: &[Folder]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
-    let lives = Vec::from_iter(folders.iter().map(|it| id(it.id.0 as usize)));
-    let roll = Roll::of(CLUSTER, lives.iter().zip(folders).collect(), Planted::NONE);
-    let awaited = roll.awaited().into_iter();
-    let awaited = awaited.map(|(seat, why)| (seat.life.clone(), why));
-    (awaited.collect(), roll.is_lossy(), disks_of(&roll))
+fn plan(stores: &[StoreInfo]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
+    let lives = Vec::from_iter(stores.iter().map(|it| id(it.id.0 as usize)));
+    let plan = RecoveryPlan::of(CLUSTER, lives.iter().zip(stores).collect(), Planted::NONE);
+    let awaited = plan.awaited().into_iter();
+    let awaited = awaited.map(|(entry, why)| (entry.life.clone(), why));
+    (awaited.collect(), plan.is_lossy(), disks_of(&plan))
 }
 
 #[test]
@@ -152,28 +157,28 @@ fn a_disk_that_works_is_less_than_a_second_behind() {
 }
 
 #[test]
-fn a_sure_answer_waits_for_the_slowest_disk() {
+fn a_durable_reply_waits_for_the_slowest_disk() {
     let mut three = Three::new();
     three.hanging = vec![2];
-    three.give(0, Input::Sure { since: Epoch(2) });
+    three.give(0, Input::Durable { since: Epoch(2) });
     three.pass(Millis(5_000));
     assert_eq!(three.effects[0], []);
     three.hanging.clear();
     three.pass(Millis(500));
-    assert_eq!(three.effects[0], [Effect::Sure(true)]);
+    assert_eq!(three.effects[0], [Effect::Durable(true)]);
 }
 
 #[test]
-fn a_sure_answer_is_unknown_when_a_disk_is_given_up() {
+fn a_durable_reply_is_unknown_when_a_disk_is_given_up() {
     let mut three = Three::new();
     three.hanging = vec![2];
-    three.give(0, Input::Sure { since: Epoch(2) });
+    three.give(0, Input::Durable { since: Epoch(2) });
     three.pass(GIVEN_UP_AFTER + Millis(1_000));
-    assert_eq!(three.effects[0], [Effect::Sure(false)]);
+    assert_eq!(three.effects[0], [Effect::Durable(false)]);
 }
 
 #[test]
-fn a_node_that_was_paused_in_a_cut_still_writes_its_last_one() {
+fn a_node_that_was_paused_in_a_checkpoint_still_writes_its_final_one() {
     let mut three = Three::new();
     three.hanging = vec![2];
     three.pass(Millis(500));
@@ -253,7 +258,7 @@ fn nobody_waits_for_a_member_that_has_handed_over() {
 }
 
 #[test]
-fn nobody_waits_for_the_waves_of_a_release_that_has_none() {
+fn nobody_waits_for_the_drain_phases_of_a_release_that_has_none() {
     let mut three = Three::new();
     let (now, view) = (three.now, three.view.clone());
     let old = Progress {
@@ -295,28 +300,28 @@ fn an_order_to_stop_reaches_all_members() {
 }
 
 #[test]
-fn one_missing_folder_is_waited_for_and_two_may_lose_something() {
+fn one_missing_store_is_waited_for_and_two_may_lose_something() {
     let three = Three::new();
-    let [a, b, c] = [0, 1, 2].map(|node| three.folder(node));
+    let [a, b, c] = [0, 1, 2].map(|node| three.store(node));
     let not_there = |node| (id(node), Absence::NotThere);
     let all = [a, b, c];
-    assert_eq!(roll(&all), (vec![], false, vec![id(0), id(1), id(2)]));
+    assert_eq!(plan(&all), (vec![], false, vec![id(0), id(1), id(2)]));
     assert_eq!(
-        roll(&all[..2]),
+        plan(&all[..2]),
         (vec![not_there(2)], false, vec![id(0), id(1)])
     );
     assert_eq!(
-        roll(&all[..1]),
+        plan(&all[..1]),
         (vec![not_there(1), not_there(2)], true, vec![id(0)])
     );
 }
 
 #[test]
-fn an_old_copy_is_not_the_folder_that_the_others_wait_for() {
+fn an_old_copy_is_not_the_store_that_the_others_wait_for() {
     let mut three = Three::new();
-    let copy = three.folder(2);
+    let copy = three.store(2);
     three.pass(Millis(3_000));
-    let (awaited, is_lossy, _) = roll(&[three.folder(0), three.folder(1), copy]);
+    let (awaited, is_lossy, _) = plan(&[three.store(0), three.store(1), copy]);
     assert_eq!(
         (awaited, is_lossy),
         (vec![(id(2), Absence::OldCopy)], false)
@@ -324,31 +329,31 @@ fn an_old_copy_is_not_the_folder_that_the_others_wait_for() {
 }
 
 #[test]
-fn the_folder_of_a_former_member_counts_until_the_others_have_its_copies_on_disk() {
+fn the_store_of_a_former_member_counts_until_the_others_have_its_copies_on_disk() {
     let mut three = Three::new();
     three.install(view(3, &[0, 1]));
-    let all = |three: &Three| roll(&[0, 1, 2].map(|node| three.folder(node)));
+    let all = |three: &Three| plan(&[0, 1, 2].map(|node| three.store(node)));
     assert_eq!(all(&three).2, [id(0), id(1), id(2)]);
     three.pass(Millis(3_000));
     assert_eq!(all(&three), (vec![], false, vec![id(0), id(1)]));
 }
 
 #[test]
-fn a_folder_that_was_in_no_view_since_the_base_holds_no_copies() {
+fn a_store_that_was_in_no_view_since_the_base_holds_no_copies() {
     let mut three = Three::new();
     // A sole member does not advance the GC epoch, so the stores of the others are still usable.
     three.install(view(3, &[0]));
     three.pass(Millis(3_000));
-    let (lives, folders) = ([id(0), id(1)], [three.folder(0), three.folder(1)]);
-    let roll = Roll::of(CLUSTER, lives.iter().zip(&folders).collect(), Planted::NONE);
-    assert_eq!(disks_of(&roll), lives);
-    assert_eq!((roll.holders(), roll.behind()), (vec![id(0)], vec![id(1)]));
+    let (lives, stores) = ([id(0), id(1)], [three.store(0), three.store(1)]);
+    let plan = RecoveryPlan::of(CLUSTER, lives.iter().zip(&stores).collect(), Planted::NONE);
+    assert_eq!(disks_of(&plan), lives);
+    assert_eq!((plan.holders(), plan.behind()), (vec![id(0)], vec![id(1)]));
 }
 
 #[test]
 fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     let sets_aside = |next: View| {
-        let mut disks = Disks::new(Some(Three::new().folder(2)), Planted::NONE);
+        let mut disks = Disks::new(Some(Three::new().store(2)), Planted::NONE);
         let mut out = Vec::new();
         disks.install(Millis(0), &id(2), &next, &mut out);
         match out[..] {
@@ -365,9 +370,9 @@ fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
 
 /// The first records may have gone into the final checkpoints, which no other disk hears of.
 #[test]
-fn emptied_folders_are_missed_also_in_a_cluster_that_had_written_no_record() {
+fn emptied_stores_are_missed_also_in_a_cluster_that_had_written_no_record() {
     let three = Three::with(false);
-    let emptied = |node| Folder::new(FolderId(node), Found::default());
-    let (awaited, is_lossy, _) = roll(&[emptied(0), emptied(1), three.folder(2)]);
+    let emptied = |node| StoreInfo::new(StoreId(node), Found::default());
+    let (awaited, is_lossy, _) = plan(&[emptied(0), emptied(1), three.store(2)]);
     assert_eq!((awaited.len(), is_lossy), (2, true));
 }

@@ -14,7 +14,7 @@
 //! left. Each further phase completes one more link of every chain of casts. A chain longer than
 //! [`CHAIN_MAX`] may be cut short, because it may never end.
 //!
-//! [`Waves`] owns the drain phase of this node. It reads the phases of the other members.
+//! [`DrainPhases`] owns the drain phase of this node. It reads the phases of the other members.
 
 use crate::protocol::defect::{Defect, Planted};
 
@@ -26,40 +26,40 @@ const LAST: u8 = CHAIN_MAX + 2;
 
 /// The drain progress of one node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Waves {
-    wave: u8,
+pub struct DrainPhases {
+    phase: u8,
     awaits_quiet: bool,
 }
 
 /// The next step of a node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
-    /// The node waits until none of its casts is outstanding, and then calls [`Waves::on_quiet`].
+    /// The node waits until none of its casts is outstanding, and then calls [`DrainPhases::on_quiet`].
     AwaitQuiet,
     /// All members are in the last phase, so the node stops.
     Stop,
 }
 
-impl Waves {
+impl DrainPhases {
     /// The state of a node that has answered all its clients.
     pub const FIRST: Self = Self {
-        wave: 1,
+        phase: 1,
         awaits_quiet: false,
     };
 
     /// The phase to report to the other members.
-    pub fn wave(self) -> u8 {
-        self.wave
+    pub fn phase(self) -> u8 {
+        self.phase
     }
 
     /// Decides the next step from the phases that the other members have reported. None while this
     /// node has to wait.
     pub fn step(&mut self, mut others: impl Iterator<Item = u8>, planted: Planted) -> Option<Step> {
-        let runs_ahead = self.wave < LAST && planted.has(Defect::WavesAlone);
-        if self.awaits_quiet || !runs_ahead && others.any(|wave| wave < self.wave) {
+        let runs_ahead = self.phase < LAST && planted.has(Defect::DrainsAlone);
+        if self.awaits_quiet || !runs_ahead && others.any(|phase| phase < self.phase) {
             return None;
         }
-        self.awaits_quiet = self.wave < LAST;
+        self.awaits_quiet = self.phase < LAST;
         Some(match self.awaits_quiet {
             true => Step::AwaitQuiet,
             false => Step::Stop,
@@ -69,6 +69,6 @@ impl Waves {
     /// Records that this node had no outstanding cast at some moment after the last
     /// [`Step::AwaitQuiet`].
     pub fn on_quiet(&mut self) {
-        self.wave += u8::from(std::mem::take(&mut self.awaits_quiet));
+        self.phase += u8::from(std::mem::take(&mut self.awaits_quiet));
     }
 }

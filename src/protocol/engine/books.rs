@@ -229,7 +229,7 @@ impl Books {
     pub(super) fn enter(&mut self, origin: Origin, request: Request) -> Pending {
         self.pending += 1;
         self.bytes += request.weight();
-        self.note_origin(&origin);
+        self.add_origin(&origin);
         Pending { origin, request }
     }
 
@@ -292,7 +292,7 @@ impl Books {
     /// Redirects the answer to a request to `origin`, instead of its former origin.
     pub(super) fn readdress(&mut self, pending: &mut Pending, origin: Origin) {
         self.forget_origin(pending);
-        self.note_origin(&origin);
+        self.add_origin(&origin);
         pending.origin = origin;
     }
 
@@ -384,7 +384,7 @@ impl Books {
         self.forget_origin(pending);
     }
 
-    fn note_origin(&mut self, origin: &Origin) {
+    fn add_origin(&mut self, origin: &Origin) {
         if let Origin::Peer(from, token) = origin {
             self.peer_requests.insert(*token, from);
         }

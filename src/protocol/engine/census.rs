@@ -189,14 +189,20 @@ impl Lister<'_> {
         page: Page,
         out: &mut dyn Effects,
     ) {
-        if self.note(from, token, page, out) {
+        if self.record_page(from, token, page, out) {
             self.ask(leased, token, out);
         }
     }
 
     /// Records an answer, and ends the scan if it was the last one. Returns whether the answer has
     /// shortened the range.
-    fn note(&mut self, from: NodeId, token: u64, mut page: Page, out: &mut dyn Effects) -> bool {
+    fn record_page(
+        &mut self,
+        from: NodeId,
+        token: u64,
+        mut page: Page,
+        out: &mut dyn Effects,
+    ) -> bool {
         let Some(census) = self.censuses.by_token.get_mut(&token) else {
             return false;
         };
@@ -259,7 +265,7 @@ impl Lister<'_> {
                 &census.selection,
             )
         {
-            self.note(me.clone(), token, page, out);
+            self.record_page(me.clone(), token, page, out);
         }
         let Some(census) = self.censuses.by_token.get_mut(&token) else {
             return;

@@ -216,7 +216,7 @@ impl Forwards {
     }
 
     /// Whether the request with this token is in flight to a disconnected node.
-    pub(super) fn is_cut_off(&self, token: u64) -> bool {
+    pub(super) fn is_disconnected(&self, token: u64) -> bool {
         let forwarded = self.by_token.get(token);
         forwarded.is_some_and(|f| f.sent_at.is_some() && self.unlinked.contains(&f.to))
     }

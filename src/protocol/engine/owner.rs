@@ -82,7 +82,7 @@ impl Owner<'_> {
             );
             return out.refuse(from, reason);
         }
-        if self.own.note_ack(from, ver) {
+        if self.own.record_ack(from, ver) {
             self.send_replies(leased, out);
         }
     }

@@ -237,7 +237,7 @@ impl Router<'_> {
         if !layout.serves() || self.slots.is_owned(key) {
             return;
         }
-        let Some(rests) = self.wanted.note_claim(&key, cx.tick) else {
+        let Some(rests) = self.wanted.record_claim(&key, cx.tick) else {
             return;
         };
         let Some(host) = owner_for(cx, &key, layout.me()) else {

@@ -41,12 +41,12 @@ use healing::{Healer, Healing};
 use inventory::Inventory;
 use sweep::{GiveUp, Sweep, Sweeper};
 
-pub use changes::{CutEnd, Records, Walk};
+pub use changes::{CheckpointEnd, Records, Walk};
 pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{Owned, Stored};
 pub use prefetch::PREFETCHED;
 pub(super) use slot::{Own, Rec, Server, Slot};
-pub use stock::Stock;
+pub use stock::RecoveredRecords;
 
 /// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
 /// window, even if the state does not grow.
@@ -284,37 +284,47 @@ impl Slots {
 
     /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
     /// whose dropped records may be removed.
-    pub(super) fn begin_cut(&mut self, numbers: (u64, u64), walk: Option<Walk>, off_disk: &[Kind]) {
-        if let Some((changes, table)) = self.inventory.for_cut() {
+    pub(super) fn begin_checkpoint(
+        &mut self,
+        numbers: (u64, u64),
+        walk: Option<Walk>,
+        off_disk: &[Kind],
+    ) {
+        if let Some((changes, table)) = self.inventory.for_checkpoint() {
             changes.begin(table, numbers, walk, off_disk);
         }
     }
 
     /// Records that no disk can restore a copy from before this epoch. The retained records must
     /// not do so either.
-    pub(super) fn note_purged(&mut self, epoch: Epoch) {
+    pub(super) fn record_purged(&mut self, epoch: Epoch) {
         if let Some(retained) = self.inventory.retained() {
             retained.purge(epoch);
         }
     }
 
     /// Whether the checkpoint with this number has begun on the current slots.
-    pub(super) fn is_cutting(&self, number: u64) -> bool {
+    pub(super) fn is_checkpointing(&self, number: u64) -> bool {
         let changes = self.inventory.changes();
-        changes.is_some_and(|changes| changes.is_cutting(number))
+        changes.is_some_and(|changes| changes.is_checkpointing(number))
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
-    pub(super) fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
-        let (changes, table) = self.inventory.for_cut()?;
+    pub(super) fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
+        let (changes, table) = self.inventory.for_checkpoint()?;
         changes.copy_next(table, to)
     }
 
     /// Loads the recovered records, just before an install. `give_up` gets all keys that this node
     /// owned.
-    pub(super) fn restore(&mut self, stock: Stock, give_up: GiveUp<'_>, out: &mut dyn Effects) {
-        stock.replace(&mut self.inventory, give_up, out);
+    pub(super) fn restore(
+        &mut self,
+        recovered: RecoveredRecords,
+        give_up: GiveUp<'_>,
+        out: &mut dyn Effects,
+    ) {
+        recovered.replace(&mut self.inventory, give_up, out);
     }
 }
 

@@ -101,7 +101,7 @@ struct Trial {
 impl Suspects {
     /// Records, just before a view is installed, which nodes are missing from it because they left
     /// gracefully.
-    pub(super) fn note_leavers(&mut self, left: Vec<NodeId>) {
+    pub(super) fn record_leavers(&mut self, left: Vec<NodeId>) {
         self.left = left;
     }
 
@@ -180,7 +180,7 @@ impl Suspects {
         let is_late = self.since.is_some_and(|since| tick >= since + TURN_TICKS);
         // If the connection to its node has ended, that node may be dead, and copies may be
         // missing. The next view decides that.
-        forwards.is_cut_off(trial.token) || !is_late && tick < trial.since + TRIAL_TICKS
+        forwards.is_disconnected(trial.token) || !is_late && tick < trial.since + TRIAL_TICKS
     }
 }
 

@@ -57,7 +57,7 @@ impl Wanted {
 
     /// Records that this node claims `key` now. Returns the [`rests`](Self::rests) for the claim;
     /// none if no request waits.
-    pub(super) fn note_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
+    pub(super) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let want = self.by_key.get_mut(key)?;
         want.claimed_at = tick;
         Some(want.rests)

@@ -114,7 +114,7 @@ impl Admission {
         // view. One that predates outages would serve the unavailable keys, and one that reports no
         // load would assume that the missing copies exist.
         let is_welcome = |c: &&Candidate| {
-            (c.member.folder.is_some() || !facts.view.waits())
+            (c.member.store.is_some() || !facts.view.waits())
                 && (c.member.knows_outages || facts.view.outages().is_empty())
                 && (c.member.reports_load || settled)
         };
@@ -170,8 +170,8 @@ impl Candidate {
 
 /// The member with a different name that has the same store as `joiner`.
 pub(super) fn twin_of<'a>(joiner: &Member, view: &'a View) -> Option<&'a Member> {
-    let is_twin = |it: &&Member| it.folder == joiner.folder && it.id.name != joiner.id.name;
-    joiner.folder.and(view.members.iter().find(is_twin))
+    let is_twin = |it: &&Member| it.store == joiner.store && it.id.name != joiner.id.name;
+    joiner.store.and(view.members.iter().find(is_twin))
 }
 
 fn refusal(

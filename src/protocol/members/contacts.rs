@@ -14,7 +14,7 @@ use super::greetings::Greetings;
 use super::interface::{Effect, Memory};
 use super::messages::{Greeting, Role};
 use super::sound::VIEW_MAX;
-use crate::protocol::disks::Note;
+use crate::protocol::disks::Manifest;
 use crate::protocol::types::{Mark, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -95,18 +95,18 @@ impl Contacts {
     /// Loads the last view from the manifest of this node's store, unless the membership record
     /// names a later view or another cluster. The membership record is not fsynced, and is tied to
     /// one node name.
-    pub(super) fn recall_note(&mut self, now: Millis, note: &Note) {
+    pub(super) fn recall_manifest(&mut self, now: Millis, manifest: &Manifest) {
         let is_news = |mark: &Mark| {
             self.latest
                 .is_none_or(|known| known.cluster == mark.cluster && known < *mark)
         };
-        let Some(mark) = note.mark().filter(is_news) else {
+        let Some(mark) = manifest.mark().filter(is_news) else {
             return;
         };
         self.latest = Some(mark);
-        for seat in note.members() {
-            self.learn(now, &Member::new(seat.life.clone(), seat.addr.clone()));
-            self.fellows.insert(seat.life.name.clone());
+        for entry in manifest.members() {
+            self.learn(now, &Member::new(entry.life.clone(), entry.addr.clone()));
+            self.fellows.insert(entry.life.name.clone());
         }
     }
 

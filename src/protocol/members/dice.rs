@@ -22,7 +22,7 @@ impl Dice {
         self.state
     }
 
-    pub(super) fn roll(&mut self) -> u64 {
+    pub(super) fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let x = self.state;
         let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -30,7 +30,7 @@ impl Dice {
         x ^ (x >> 31)
     }
 
-    pub(super) fn roll_below(&mut self, limit: u64) -> u64 {
-        self.roll() % limit.max(1)
+    pub(super) fn below(&mut self, limit: u64) -> u64 {
+        self.next_u64() % limit.max(1)
     }
 }

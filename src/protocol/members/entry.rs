@@ -220,7 +220,7 @@ pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice
     let mut view = facts.view.clone();
     if let Some(former) = former.filter(|_| !facts.planted.has(Defect::AnotherCluster)) {
         view.cluster = former.cluster;
-        view.epoch = former.epoch.after_loss(dice.roll());
+        view.epoch = former.epoch.after_loss(dice.next_u64());
     }
     view
 }

@@ -31,7 +31,7 @@
 //!
 //! Rule: **Bootstrap** (bootstrap).
 //!
-//! [`RollCall`] owns the invitation. [`Everybody`] lists what the rule reads.
+//! [`BootstrapState`] owns the invitation. [`Everybody`] lists what the rule reads.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +50,7 @@ const LISTEN_HEARTBEATS: u64 = PAUSE_HEARTBEATS + 1;
 
 /// How many nodes a leader needs, and which ones it has invited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct RollCall {
+pub(super) struct BootstrapState {
     /// How many nodes bootstrap a cluster, including this one; 0 if the list of nodes decides.
     begin_with: usize,
     invitation: Option<Invitation>,
@@ -66,7 +66,7 @@ struct Invitation {
     asked: Vec<NodeId>,
 }
 
-impl RollCall {
+impl BootstrapState {
     pub(super) fn new(begin_with: usize) -> Self {
         Self {
             begin_with,
@@ -115,7 +115,7 @@ impl RollCall {
 
 /// Computes whom this node has to ask, who is missing, and whether all follow.
 pub(super) struct Everybody<'a> {
-    pub(super) roll_call: &'a RollCall,
+    pub(super) state: &'a BootstrapState,
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
     pub(super) greetings: &'a Greetings,
@@ -142,7 +142,7 @@ impl Everybody<'_> {
 
     /// Whether all invited nodes follow this node, each in the incarnation that was invited.
     pub(super) fn follows(&self) -> bool {
-        let Some(invitation) = &self.roll_call.invitation else {
+        let Some(invitation) = &self.state.invitation else {
             return false;
         };
         invitation.asked.iter().all(|id| self.has_answered(id))
@@ -160,7 +160,7 @@ impl Everybody<'_> {
             !votes(name)
                 && !self.contacts.is_excused(name)
                 && !self.clusters.is_elsewhere(name)
-                && (!self.roll_call.is_by_number() || self.is_there(name))
+                && (!self.state.is_by_number() || self.is_there(name))
         })
     }
 
@@ -172,13 +172,13 @@ impl Everybody<'_> {
         let others = self.greetings.iter();
         let others = others.filter(|(_, greeting)| self.can_follow(greeting));
         let names: BTreeSet<&NodeName> = others.map(|(id, _)| &id.name).collect();
-        self.roll_call.begin_with.saturating_sub(names.len() + 1)
+        self.state.begin_with.saturating_sub(names.len() + 1)
     }
 
     /// The names that this node waits for. If this node does not lead, any hello from a name ends
     /// the wait for it.
     pub(super) fn missing(&self) -> Vec<NodeName> {
-        if let Some(invitation) = &self.roll_call.invitation {
+        if let Some(invitation) = &self.state.invitation {
             let silent = invitation.asked.iter().filter(|id| !self.has_answered(id));
             return silent.map(|id| id.name.clone()).collect();
         }
@@ -205,7 +205,7 @@ impl Everybody<'_> {
         let listened =
             self.facts.now - self.facts.joined >= self.facts.heartbeats(LISTEN_HEARTBEATS);
         let has_file = |name: &NodeName| self.contacts.is_neighbour(name);
-        listened || !self.roll_call.is_by_number() && self.to_ask().all(has_file)
+        listened || !self.state.is_by_number() && self.to_ask().all(has_file)
     }
 
     /// The current incarnations of all names that this node has to ask; `None` if one is missing or
@@ -234,7 +234,7 @@ impl Everybody<'_> {
     /// Whether the sender has seen this node's invitation, and follows this node or another survivor: all survivors
     /// decide together.
     fn is_answer(&self, id: &NodeId, greeting: &Greeting) -> bool {
-        let number = self.roll_call.number();
+        let number = self.state.number();
         let seen =
             |(inviter, seen): &(NodeId, u64)| *inviter == self.facts.me.id && Some(*seen) == number;
         let has_seen = greeting.seen.iter().any(seen);

@@ -82,9 +82,9 @@ impl Clusters<'_> {
                     .iter()
                     .any(|m| m.id.name == self.facts.me.id.name);
                 let both_look = self.facts.role != Role::Member && greeting.role != Role::Member;
-                let its_folder = greeting.folder.as_ref();
+                let its_store = greeting.store.as_ref();
                 let has_records =
-                    self.has_records() || its_folder.is_some_and(|it| it.has_records_of(theirs));
+                    self.has_records() || its_store.is_some_and(|it| it.has_records_of(theirs));
                 !(both_look && knows_it && knows_me) || has_records || self.is_alive(theirs)
             }
             None => match &greeting.view {

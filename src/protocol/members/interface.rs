@@ -254,7 +254,7 @@ pub enum Wait {
     /// The other node is still reading its store.
     Reads,
     /// The other node is a member, and has a copy of this node's store.
-    HasSameFolder,
+    HasSameStore,
 }
 
 /// The membership record: what a node persists so that its next process finds the cluster again.

@@ -21,7 +21,7 @@ use super::interface::{Effect, Failure, send};
 use super::messages::Msg;
 use super::outages;
 use crate::protocol::defect::Defect;
-use crate::protocol::disks::Note;
+use crate::protocol::disks::Manifest;
 use crate::protocol::outage::Loss;
 use crate::protocol::site::Site;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
@@ -160,13 +160,13 @@ impl Losses {
     /// Amends a desired view so that it does not lose the data on the missing disks. A majority
     /// that can identify the affected keys opens an outage, unless the cluster config refuses
     /// losses. Any other view waits for the stores. The proposer decides this, since no request may
-    /// run in between. `note` is the manifest of its own store.
+    /// run in between. `manifest` is the manifest of its own store.
     pub(super) fn judge(
         &self,
         facts: &Facts,
         health: &Health,
         mut next: View,
-        note: Option<&Note>,
+        manifest: Option<&Manifest>,
     ) -> View {
         if next.tracks_losses() && !facts.view.tracks_losses() && !facts.view.waits() {
             next.recovery.iter_mut().for_each(|it| it.losses.clear());
@@ -174,8 +174,8 @@ impl Losses {
                 .iter()
                 .for_each(|it| next.report_loss(it.clone()));
         }
-        let has_any_folder = next.members.iter().any(|member| member.folder.is_some());
-        let toll = has_any_folder.then(|| self.toll_of(facts, health, &next));
+        let has_any_store = next.members.iter().any(|member| member.store.is_some());
+        let toll = has_any_store.then(|| self.toll_of(facts, health, &next));
         let Some(Toll::Continued {
             vanished,
             after_loss,
@@ -191,18 +191,18 @@ impl Losses {
         }
         let goes_on = facts.planted.has(Defect::SurvivorsGoOn);
         let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
-        if !next.has_folders() || goes_on && !refuses {
+        if !next.has_stores() || goes_on && !refuses {
             if next.tracks_losses() {
                 next.report_loss((next.epoch, copies.vanished().cloned().collect()));
             }
             return next.after_loss();
         }
         let serves = !refuses && !after_loss && !copies.outnumber(&next) && next.tracks_losses();
-        let known = copies.rankings().zip(note).filter(|_| serves);
-        let outage = known.and_then(|((base, rankings), note)| {
+        let known = copies.rankings().zip(manifest).filter(|_| serves);
+        let outage = known.and_then(|((base, rankings), manifest)| {
             let first_only = facts.planted.has(Defect::FirstRankingOnly);
             let rankings = if first_only { &rankings[..1] } else { rankings };
-            outages::open(&next, (base, rankings), copies.vanished(), note)
+            outages::open(&next, (base, rankings), copies.vanished(), manifest)
         });
         let Some(outage) = outage else {
             return next.waiting();
@@ -342,7 +342,7 @@ impl Losses {
         let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
         // With a real loss this view would wait for stores. So its proposer must know of a barrier
         // that this node has not learnt of.
-        let is_judged = refuses && view.has_folders();
+        let is_judged = refuses && view.has_stores();
         if vanished.is_empty()
             || is_judged
             || self.copies.stand(facts.terms.backups(), view) && !after_loss

@@ -3,7 +3,7 @@
 //!
 //! Only this file and its submodules see the whole of [`Members`]. They call the rules in order,
 //! and carry out their decisions: `inputs` dispatches each input, `views` runs a view change from
-//! proposal to install, `life` runs the lifecycle of an incarnation, `folders` drives durability,
+//! proposal to install, `life` runs the lifecycle of an incarnation, `stores` drives durability,
 //! and `report` answers the driver's queries.
 
 use super::admission::Admission;
@@ -11,7 +11,7 @@ use super::connect::Connects;
 use super::contacts::Contacts;
 use super::dice::Dice;
 use super::entry::Entry;
-use super::everybody::{Everybody, RollCall};
+use super::everybody::{BootstrapState, Everybody};
 use super::facts::Facts;
 use super::foreign::{Clusters, Doubts};
 use super::forget::Forgets;
@@ -23,14 +23,14 @@ use super::leave::Leave;
 use super::loss::Losses;
 use super::news::Outvoted;
 use super::outages::Outages;
-use super::restore::{Folders, Restore};
+use super::restore::{Restore, VisibleStores};
 use super::serving::Serving;
 use super::terms::{InForce, Timings};
 use super::turn::Turn;
 use super::vote::Vote;
 use super::wish::Wishes;
 use crate::protocol::defect::Planted;
-use crate::protocol::disks::{Disks, Folder};
+use crate::protocol::disks::{Disks, StoreInfo};
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{ClusterId, Member, Millis, OnPossibleLoss, Terms};
 use crate::protocol::view::View;
@@ -66,7 +66,7 @@ pub struct Members {
     contacts: Contacts,
     greetings: Greetings,
     doubts: Doubts,
-    roll_call: RollCall,
+    bootstrap_state: BootstrapState,
     entry: Entry,
     admission: Admission,
 
@@ -85,7 +85,7 @@ pub struct Members {
 struct Evicted {
     /// The view without this node.
     view: View,
-    cut: u64,
+    checkpoint: u64,
     until: Millis,
 }
 
@@ -120,13 +120,13 @@ impl Members {
     /// Gives this node a store. Call it after [`with_memory`](Self::with_memory): the store
     /// identifies the cluster if the membership record does not.
     #[must_use]
-    pub fn with_folder(mut self, folder: Folder) -> Self {
+    pub fn with_store(mut self, store: StoreInfo) -> Self {
         let facts = &mut self.facts;
-        (facts.me.folder, facts.me.knows_outages) = (Some(folder.id), true);
+        (facts.me.store, facts.me.knows_outages) = (Some(store.id), true);
         facts.view = View::alone(facts.view.cluster, facts.me.clone());
-        self.contacts.recall_note(facts.now, folder.note());
-        self.disks = Disks::new(Some(folder), facts.planted);
-        self.note_records();
+        self.contacts.recall_manifest(facts.now, store.manifest());
+        self.disks = Disks::new(Some(store), facts.planted);
+        self.update_has_records();
         self
     }
 
@@ -159,7 +159,7 @@ impl Members {
     /// bootstrap needs all listed nodes.
     #[must_use]
     pub fn with_begin(mut self, begin_with: usize) -> Self {
-        self.roll_call.set_begin_with(begin_with);
+        self.bootstrap_state.set_begin_with(begin_with);
         self
     }
 
@@ -200,7 +200,7 @@ impl Members {
             contacts: Contacts::default(),
             greetings: Greetings::default(),
             doubts: Doubts::default(),
-            roll_call: RollCall::new(0),
+            bootstrap_state: BootstrapState::new(0),
             entry: Entry::default(),
             admission: Admission::default(),
             connects: Connects::default(),
@@ -223,12 +223,12 @@ impl Members {
         }
     }
 
-    fn folders(&self) -> Folders<'_> {
-        Folders {
+    fn stores(&self) -> VisibleStores<'_> {
+        VisibleStores {
             facts: &self.facts,
             contacts: &self.contacts,
             greetings: &self.greetings,
-            own: self.disks.folder(),
+            own: self.disks.store(),
         }
     }
 
@@ -243,7 +243,7 @@ impl Members {
 
     fn everybody(&self) -> Everybody<'_> {
         Everybody {
-            roll_call: &self.roll_call,
+            state: &self.bootstrap_state,
             facts: &self.facts,
             contacts: &self.contacts,
             greetings: &self.greetings,

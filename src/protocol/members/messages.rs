@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::agreement;
-use crate::protocol::disks::{Folder, Progress};
+use crate::protocol::disks::{Progress, StoreInfo};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::load::NodeLoad;
 use crate::protocol::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
@@ -155,7 +155,7 @@ pub struct Greeting {
     pub listed: Option<Vec<NodeName>>,
     /// The sender's store, unless the sender is in a view that does not wait for stores.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub folder: Option<Box<Folder>>,
+    pub store: Option<Box<StoreInfo>>,
     /// The incarnations whose stores are no longer awaited.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub unawaited: Vec<NodeId>,

@@ -21,7 +21,7 @@ use super::facts::Facts;
 use super::interface::{Effect, Failure, answer};
 use super::restore::Limits;
 use crate::protocol::defect::Defect;
-use crate::protocol::disks::{Absence, Folder, Note, Seat};
+use crate::protocol::disks::{Absence, Manifest, MemberEntry, StoreInfo};
 use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -149,21 +149,21 @@ impl Order {
 }
 
 /// The outage that begins with the view `next`. The `rankings` are those since the barrier of
-/// `base`, and `note` is the proposer's manifest. None if the proposer cannot determine which keys
+/// `base`, and `manifest` is the proposer's manifest. None if the proposer cannot determine which keys
 /// are affected.
 pub(super) fn open<'a>(
     next: &View,
     (base, rankings): (Epoch, &[Ranking]),
     vanished: impl Iterator<Item = &'a NodeId>,
-    note: &Note,
+    manifest: &Manifest,
 ) -> Option<Outage> {
     let absent = |life: &NodeId| {
-        let seat = note.seats.iter().find(|seat| seat.life == *life)?;
+        let entry = manifest.entries.iter().find(|entry| entry.life == *life)?;
         Some(Absent {
             life: life.clone(),
-            folder: seat.folder,
-            changes: seat.changes,
-            until: seat.until,
+            store: entry.store,
+            changes: entry.changes,
+            until: entry.until,
             is_forgotten: false,
             back: None,
             has_all: false,
@@ -177,21 +177,21 @@ pub(super) fn open<'a>(
     };
     // A member that left earlier may have the only durable copy of a key, unless a later view has
     // become the base on the disks.
-    let is_covered = |seat: &Seat| {
-        next.members.iter().any(|it| it.folder == seat.folder)
-            || outage.absent.iter().any(|it| it.folder == seat.folder)
+    let is_covered = |entry: &MemberEntry| {
+        next.members.iter().any(|it| it.store == entry.store)
+            || outage.absent.iter().any(|it| it.store == entry.store)
     };
-    let can_tell = note.seats.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
+    let can_tell = manifest.entries.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
     outage.narrowed().filter(|_| can_tell)
 }
 
 /// Whether `joiner` has a store that an outage is missing. `shown` is that store, if the joiner's
 /// hello included it.
-pub(super) fn is_missed(view: &View, joiner: &Member, shown: Option<&Folder>) -> bool {
+pub(super) fn is_missed(view: &View, joiner: &Member, shown: Option<&StoreInfo>) -> bool {
     let mut absent = view.outages().iter().flat_map(|it| &it.absent);
     absent.any(|it| {
-        let has_records = shown.is_none_or(|folder| folder.note().begun <= it.until);
-        it.folder == joiner.folder && has_records && !view.has_back(it)
+        let has_records = shown.is_none_or(|store| store.manifest().begun <= it.until);
+        it.store == joiner.store && has_records && !view.has_back(it)
     })
 }
 
@@ -201,7 +201,7 @@ pub(super) fn awaited(view: &View) -> impl Iterator<Item = (NodeId, Absence)> {
     absent.filter(|it| is_awaited(view, it)).map(|it| {
         let why = match view.named(&it.life.name) {
             _ if has_store(view, it) => Absence::OldCopy,
-            Some(_) => Absence::OtherFolder,
+            Some(_) => Absence::OtherStore,
             None => Absence::NotThere,
         };
         (it.life.clone(), why)
@@ -214,7 +214,7 @@ fn is_awaited(view: &View, absent: &Absent) -> bool {
 
 /// Whether a member has the store of the absent incarnation, whatever is left in it.
 fn has_store(view: &View, absent: &Absent) -> bool {
-    view.members.iter().any(|it| it.folder == absent.folder)
+    view.members.iter().any(|it| it.store == absent.store)
 }
 
 #[cfg(test)]

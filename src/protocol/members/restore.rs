@@ -12,7 +12,7 @@
 //!
 //! A *waiting* view is agreed like any other, so a newcomer knows that it must not serve. The
 //! shards do not install it. Its members read their stores, and exchange the manifests in their
-//! hellos. When the [`Roll`] of these stores awaits no further store, a member proposes the
+//! hellos. When the [`RecoveryPlan`] of these stores awaits no further store, a member proposes the
 //! restored view. If members loaded their records one by one, the first two would serve stale
 //! state.
 //!
@@ -31,7 +31,7 @@
 //! now.
 //!
 //! [`Restore`] owns the set of stores that are no longer awaited, and which incarnation had which
-//! store. [`Folders`] lists what the rule reads.
+//! store. [`VisibleStores`] lists what the rule reads.
 
 use std::collections::BTreeSet;
 
@@ -42,8 +42,8 @@ use super::health::Health;
 use super::messages::{Greeting, Role};
 use super::sound::LINKS_MAX;
 use crate::protocol::defect::Defect;
-use crate::protocol::disks::{Absence, Folder, Roll};
-use crate::protocol::types::{ClusterId, FolderId, Millis, NodeId, NodeName, OnPossibleLoss};
+use crate::protocol::disks::{Absence, RecoveryPlan, StoreInfo};
+use crate::protocol::types::{ClusterId, Millis, NodeId, NodeName, OnPossibleLoss, StoreId};
 use crate::protocol::view::View;
 
 /// The default timeout for a missing member when the other stores have all the data.
@@ -60,7 +60,7 @@ pub(super) struct Restore {
     /// Since when the stores that are present have all the data.
     enough_since: Option<Millis>,
     /// Which incarnations have presented which stores.
-    holders: BTreeSet<(FolderId, NodeId)>,
+    holders: BTreeSet<(StoreId, NodeId)>,
     /// Since when a majority has been waiting for stores that are needed.
     needed_since: Option<Millis>,
     limits: Limits,
@@ -84,39 +84,41 @@ impl Limits {
 
 /// The stores of this node and of the linked nodes.
 #[derive(Clone, Copy)]
-pub(super) struct Folders<'a> {
+pub(super) struct VisibleStores<'a> {
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
     pub(super) greetings: &'a Greetings,
-    pub(super) own: Option<&'a Folder>,
+    pub(super) own: Option<&'a StoreInfo>,
 }
 
-impl<'a> Folders<'a> {
+impl<'a> VisibleStores<'a> {
     /// The recovery plan for `cluster`, from all stores that this node sees.
-    pub(super) fn roll_for(self, cluster: ClusterId) -> Roll<'a> {
-        self.roll_where(cluster, |_, _| true)
+    pub(super) fn plan_for(self, cluster: ClusterId) -> RecoveryPlan<'a> {
+        self.plan_where(cluster, |_, _| true)
     }
 
     /// The recovery plan for this node's own cluster, or else for the latest cluster that a store
     /// names. None if no store has been in that cluster.
-    pub(super) fn roll(self) -> Option<Roll<'a>> {
-        let marks = self.shown().filter_map(|(.., folder)| folder.note().mark());
+    pub(super) fn plan(self) -> Option<RecoveryPlan<'a>> {
+        let marks = self
+            .shown()
+            .filter_map(|(.., store)| store.manifest().mark());
         let cluster = match self.facts.role {
             Role::Member => self.facts.view.cluster,
             Role::Looks | Role::Follows(_) => self.contacts.latest().or(marks.max())?.cluster,
         };
-        Some(self.roll_for(cluster)).filter(|roll| !roll.is_empty())
+        Some(self.plan_for(cluster)).filter(|plan| !plan.is_empty())
     }
 
     /// The members of a waiting view that have not yet reported the result of reading their stores.
     pub(super) fn reading(self) -> impl Iterator<Item = &'a NodeId> {
         let Facts { me, view, .. } = self.facts;
-        let with_folder = view.members.iter().filter(|it| it.folder.is_some());
-        with_folder.map(|it| &it.id).filter(move |id| {
+        let with_store = view.members.iter().filter(|it| it.store.is_some());
+        with_store.map(|it| &it.id).filter(move |id| {
             let greeting = self.greetings.of(id).filter(|it| is_in(view, it));
-            let theirs = greeting.and_then(|greeting| greeting.folder.as_deref());
-            let folder = if **id == me.id { self.own } else { theirs };
-            folder.is_none_or(|folder| folder.is_read.is_none())
+            let theirs = greeting.and_then(|greeting| greeting.store.as_deref());
+            let store = if **id == me.id { self.own } else { theirs };
+            store.is_none_or(|store| store.is_read.is_none())
         })
     }
 
@@ -130,8 +132,8 @@ impl<'a> Folders<'a> {
 
     /// The linked nodes with other names that have a copy of this node's store.
     pub(super) fn twins(self) -> impl Iterator<Item = &'a NodeId> {
-        let is_twin = move |(id, _, folder): &(&NodeId, _, &Folder)| {
-            self.own.is_some_and(|own| own.id == folder.id) && id.name != self.facts.me.id.name
+        let is_twin = move |(id, _, store): &(&NodeId, _, &StoreInfo)| {
+            self.own.is_some_and(|own| own.id == store.id) && id.name != self.facts.me.id.name
         };
         self.shown().filter(is_twin).map(|(id, ..)| id)
     }
@@ -148,23 +150,23 @@ impl<'a> Folders<'a> {
         }
     }
 
-    fn shown(self) -> impl Iterator<Item = (&'a NodeId, &'a Greeting, &'a Folder)> {
+    fn shown(self) -> impl Iterator<Item = (&'a NodeId, &'a Greeting, &'a StoreInfo)> {
         let greetings = self.greetings.iter();
-        greetings.filter_map(|(id, greeting)| Some((id, greeting, greeting.folder.as_deref()?)))
+        greetings.filter_map(|(id, greeting)| Some((id, greeting, greeting.store.as_deref()?)))
     }
 
-    fn roll_where(
+    fn plan_where(
         self,
         cluster: ClusterId,
         counts: impl Fn(&NodeId, &Greeting) -> bool,
-    ) -> Roll<'a> {
+    ) -> RecoveryPlan<'a> {
         let lives = |id: &NodeId| !self.facts.dead.contains(id);
         let theirs = self
             .shown()
             .filter(|(id, it, _)| lives(id) && counts(id, it));
         let own = self.own.map(|own| (&self.facts.me.id, own));
-        let there = theirs.map(|(id, _, folder)| (id, folder)).chain(own);
-        Roll::of(cluster, there.collect(), self.facts.planted)
+        let there = theirs.map(|(id, _, store)| (id, store)).chain(own);
+        RecoveryPlan::of(cluster, there.collect(), self.facts.planted)
     }
 }
 
@@ -194,20 +196,20 @@ impl Restore {
     }
 
     /// Resets the waits if the newly installed view does not wait for stores.
-    pub(super) fn install(&mut self, view: &View, own: Option<&Folder>) {
+    pub(super) fn install(&mut self, view: &View, own: Option<&StoreInfo>) {
         if !view.waits() {
-            let seats = own.into_iter().flat_map(|own| &own.note().seats);
-            let has_seat = |life: &NodeId| seats.clone().any(|seat| seat.life == *life);
-            self.unawaited.retain(has_seat);
+            let entries = own.into_iter().flat_map(|own| &own.manifest().entries);
+            let has_entry = |life: &NodeId| entries.clone().any(|entry| entry.life == *life);
+            self.unawaited.retain(has_entry);
             (self.is_accepted, self.enough_since, self.needed_since) = (false, None, None);
             self.holders.clear();
         }
     }
 
     /// The incarnations whose stores this node waits for, and why.
-    pub(super) fn awaited(&self, folders: Folders<'_>) -> Vec<(NodeId, Absence)> {
-        let roll = folders.are_needed().then(|| folders.roll()).flatten();
-        roll.map_or_else(Vec::new, |roll| self.awaited_in(&roll))
+    pub(super) fn awaited(&self, stores: VisibleStores<'_>) -> Vec<(NodeId, Absence)> {
+        let plan = stores.are_needed().then(|| stores.plan()).flatten();
+        plan.map_or_else(Vec::new, |plan| self.awaited_in(&plan))
     }
 
     /// Whether [`give_up`](Self::give_up) will end the wait for stores if nothing changes.
@@ -217,35 +219,35 @@ impl Restore {
 
     /// Whether the view's wait can end only through an operator, or through the return of members
     /// that were lost while others ran.
-    pub(super) fn refuses(&self, folders: Folders<'_>) -> bool {
-        let refuses = |roll: Roll<'_>| {
-            roll.is_lossy() && (roll.has_survivor() || self.awaited_in(&roll).is_empty())
+    pub(super) fn refuses(&self, stores: VisibleStores<'_>) -> bool {
+        let refuses = |plan: RecoveryPlan<'_>| {
+            plan.is_lossy() && (plan.has_survivor() || self.awaited_in(&plan).is_empty())
         };
-        let facts = folders.facts;
+        let facts = stores.facts;
         facts.view.waits()
             && facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
             && !self.is_accepted
-            && folders.roll().is_some_and(refuses)
+            && stores.plan().is_some_and(refuses)
     }
 
     /// The restored view, once the installed view awaits no further store.
-    pub(super) fn next_view(&self, folders: Folders<'_>, dice: u64) -> Option<View> {
+    pub(super) fn next_view(&self, stores: VisibleStores<'_>, dice: u64) -> Option<View> {
         let Facts {
             me, view, planted, ..
-        } = folders.facts;
-        if !view.waits() || folders.reading().next().is_some() {
+        } = stores.facts;
+        if !view.waits() || stores.reading().next().is_some() {
             return None;
         }
-        let roll = folders.roll_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
-        let is_lossy = roll.is_lossy();
+        let plan = stores.plan_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
+        let is_lossy = plan.is_lossy();
         let refuses = is_lossy && view.terms.on_possible_loss == OnPossibleLoss::Refuse;
-        let waits = !self.awaited_in(&roll).is_empty() && !planted.has(Defect::FirstFoldersGoOn);
-        let is_outdated = folders.roll_for(view.cluster).latest() > roll.latest();
+        let waits = !self.awaited_in(&plan).is_empty() && !planted.has(Defect::FirstStoresRestore);
+        let is_outdated = stores.plan_for(view.cluster).latest() > plan.latest();
         if (waits || refuses || is_outdated) && !self.is_accepted {
             return None;
         }
-        let epoch = roll.last_epoch().max(view.epoch).after_stop(dice, &me.id);
-        let mut next = roll.restore(view, epoch);
+        let epoch = plan.last_epoch().max(view.epoch).after_stop(dice, &me.id);
+        let mut next = plan.restore(view, epoch);
         if let Some(recovery) = next.recovery.as_mut().filter(|_| self.is_accepted) {
             recovery.outages.clear();
         }
@@ -257,24 +259,24 @@ impl Restore {
     /// nodes without a link that a bootstrap leader has to ask.
     pub(super) fn give_up(
         &mut self,
-        folders: Folders<'_>,
+        stores: VisibleStores<'_>,
         are_all_there: bool,
         unmet: Vec<NodeId>,
     ) -> Vec<NodeId> {
-        let Some(roll) = folders.are_needed().then(|| folders.roll()).flatten() else {
+        let Some(plan) = stores.are_needed().then(|| stores.plan()).flatten() else {
             (self.enough_since, self.needed_since) = (None, None);
             return Vec::new();
         };
-        let awaited = self.awaited_in(&roll);
+        let awaited = self.awaited_in(&plan);
         let may_run = |(life, why): &&(NodeId, Absence)| {
-            *why == Absence::NotThere && !are_all_there && !folders.contacts.is_excused(&life.name)
+            *why == Absence::NotThere && !are_all_there && !stores.contacts.is_excused(&life.name)
         };
-        let are_most_there = are_all_there || roll.has_majority();
+        let are_most_there = are_all_there || plan.has_majority();
         let has_enough =
-            are_most_there && !roll.is_lossy() && awaited.iter().filter(may_run).count() <= 1;
+            are_most_there && !plan.is_lossy() && awaited.iter().filter(may_run).count() <= 1;
         let mut lives: Vec<NodeId> = awaited.into_iter().map(|(life, _)| life).collect();
         let has_waited = |since: &mut Option<Millis>, waits: bool, limit: Option<Millis>| {
-            let now = folders.facts.now;
+            let now = stores.facts.now;
             *since = since.or(Some(now)).filter(|_| waits);
             since
                 .zip(limit)
@@ -288,7 +290,7 @@ impl Restore {
         );
         let others = unmet
             .into_iter()
-            .filter(|_| is_late || roll.has_everybody());
+            .filter(|_| is_late || plan.has_everybody());
         let others: Vec<NodeId> = others.collect();
         let waits = has_enough && lives.len() + others.len() > 0;
         if !has_waited(
@@ -306,25 +308,25 @@ impl Restore {
 
     /// The incarnations whose stores a newcomer has under another name. They count as ended, unless
     /// this node still hears them.
-    pub(super) fn replaced(&mut self, folders: Folders<'_>, health: &Health) -> Vec<NodeId> {
-        let facts = folders.facts;
-        let shown = folders.shown().filter(|(_, it, _)| it.role != Role::Member);
-        let own = folders.own.filter(|_| facts.role != Role::Member);
+    pub(super) fn replaced(&mut self, stores: VisibleStores<'_>, health: &Health) -> Vec<NodeId> {
+        let facts = stores.facts;
+        let shown = stores.shown().filter(|(_, it, _)| it.role != Role::Member);
+        let own = stores.own.filter(|_| facts.role != Role::Member);
         let own = own.map(|own| (&facts.me.id, own));
-        let newcomers = shown.map(|(id, _, folder)| (id, folder)).chain(own);
-        let newcomers: Vec<(&NodeId, &Folder)> = newcomers.collect();
+        let newcomers = shown.map(|(id, _, store)| (id, store)).chain(own);
+        let newcomers: Vec<(&NodeId, &StoreInfo)> = newcomers.collect();
         let mut replaced = BTreeSet::new();
-        for (id, folder) in &newcomers {
+        for (id, store) in &newcomers {
             if self.holders.len() < LINKS_MAX {
-                self.holders.insert((folder.id, (*id).clone()));
+                self.holders.insert((store.id, (*id).clone()));
             }
-            let notes = newcomers.iter().map(|(_, it)| *it).chain(folders.own);
-            let seats = notes.flat_map(|it| &it.note().seats);
-            let seats = seats.map(|seat| (seat.folder, &seat.life));
-            let members = facts.view.members.iter().map(|it| (it.folder, &it.id));
+            let infos = newcomers.iter().map(|(_, it)| *it).chain(stores.own);
+            let entries = infos.flat_map(|it| &it.manifest().entries);
+            let entries = entries.map(|entry| (entry.store, &entry.life));
+            let members = facts.view.members.iter().map(|it| (it.store, &it.id));
             let holders = self.holders.iter().map(|(id, life)| (Some(*id), life));
-            let before = seats.chain(members).chain(holders);
-            let before = before.filter(|(it, life)| *it == Some(folder.id) && life.name != id.name);
+            let before = entries.chain(members).chain(holders);
+            let before = before.filter(|(it, life)| *it == Some(store.id) && life.name != id.name);
             replaced.extend(before.map(|(_, life)| life.clone()));
         }
         let is_heard = |life: &NodeId| match facts.view.contains(life) {
@@ -335,20 +337,20 @@ impl Restore {
         replaced.into_iter().collect()
     }
 
-    fn awaited_in(&self, roll: &Roll<'_>) -> Vec<(NodeId, Absence)> {
+    fn awaited_in(&self, plan: &RecoveryPlan<'_>) -> Vec<(NodeId, Absence)> {
         let is_forgotten = |life: &NodeId| self.unawaited.contains(life);
-        let awaited = roll.awaited().into_iter();
-        let mut awaited = Vec::from_iter(awaited.map(|(seat, why)| (seat.life.clone(), why)));
+        let awaited = plan.awaited().into_iter();
+        let mut awaited = Vec::from_iter(awaited.map(|(entry, why)| (entry.life.clone(), why)));
         awaited.retain(|(life, _)| !is_forgotten(life));
         // An operator who forgets a node has accepted the loss, so the outdated stores need no
         // separate confirmation. Nor is the operator asked while a node is missing, since it may
         // bring all the data.
-        let outdated = roll.outdated();
+        let outdated = plan.outdated();
         let mut lives = outdated.iter().map(|(life, _)| (*life).clone());
         if outdated.is_empty()
             || awaited.iter().any(|(_, why)| *why == Absence::NotThere)
             || lives.any(|it| is_forgotten(&it))
-            || roll.left_out().iter().any(is_forgotten)
+            || plan.left_out().iter().any(is_forgotten)
         {
             return awaited;
         }
@@ -359,11 +361,17 @@ impl Restore {
 }
 
 /// The incarnations of `name` that a manifest records, or that present an outdated store.
-pub(super) fn lives_of(folders: Folders<'_>, name: &NodeName) -> Vec<NodeId> {
-    let roll = folders.roll();
-    let seats = roll.iter().flat_map(Roll::seats).map(|seat| &seat.life);
-    let outdated = roll.iter().flat_map(Roll::outdated).map(|(life, _)| life);
-    let lives = seats.chain(outdated).filter(|life| life.name == *name);
+pub(super) fn lives_of(stores: VisibleStores<'_>, name: &NodeName) -> Vec<NodeId> {
+    let plan = stores.plan();
+    let entries = plan
+        .iter()
+        .flat_map(RecoveryPlan::entries)
+        .map(|entry| &entry.life);
+    let outdated = plan
+        .iter()
+        .flat_map(RecoveryPlan::outdated)
+        .map(|(life, _)| life);
+    let lives = entries.chain(outdated).filter(|life| life.name == *name);
     lives.cloned().collect()
 }
 

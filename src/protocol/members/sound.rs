@@ -7,7 +7,7 @@
 
 use super::messages::Greeting;
 use crate::protocol::agreement;
-use crate::protocol::disks::Folder;
+use crate::protocol::disks::StoreInfo;
 use crate::protocol::outage::{Loss, OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking};
 use crate::protocol::ring::LIFE_MAX;
 use crate::protocol::types::{Epoch, NodeId};
@@ -159,17 +159,17 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
 
 /// Checks the lists, the incarnations and the view in a hello.
 pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
-    let folder = greeting.folder.as_deref();
-    let seats = folder.map_or(&[][..], |folder| &folder.note().seats);
-    let last = folder.map(|folder| folder.note().epoch.max(folder.found.generation));
+    let store = greeting.store.as_deref();
+    let entries = store.map_or(&[][..], |store| &store.manifest().entries);
+    let last = store.map(|store| store.manifest().epoch.max(store.found.generation));
     if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
         let most = EPOCH_MAX / 2 - 1;
         return Err(format!(
             "a hello has a store of epoch {epoch}; expected at most {most}"
         ));
     }
-    if let Some(note) = folder.map(Folder::note) {
-        check_losses(note.epoch, &note.losses, &note.outages)
+    if let Some(manifest) = store.map(StoreInfo::manifest) {
+        check_losses(manifest.epoch, &manifest.losses, &manifest.outages)
             .map_err(|what| format!("the manifest in a hello {what}"))?;
     }
     let lists = [
@@ -178,7 +178,7 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
         ("forgotten nodes", greeting.forgotten.len()),
         ("listed nodes", greeting.listed.as_ref().map_or(0, Vec::len)),
         ("stores that nobody waits for", greeting.unawaited.len()),
-        ("members in its manifest", seats.len()),
+        ("members in its manifest", entries.len()),
     ];
     if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
         return Err(format!(
@@ -188,7 +188,7 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
     let known = greeting.known.iter().map(|member| &member.id);
     let mut lives = known
         .chain(&greeting.forgotten)
-        .chain(seats.iter().map(|seat| &seat.life));
+        .chain(entries.iter().map(|entry| &entry.life));
     lives.try_for_each(|id| check_life("a hello", id))?;
     greeting.view.as_ref().map_or(Ok(()), check_view)
 }

@@ -72,7 +72,7 @@ impl Turn {
         if now < due {
             return None;
         }
-        self.retry_at = now + retry + Millis(dice.roll_below(retry.0 * 2 / 3 + 1));
+        self.retry_at = now + retry + Millis(dice.below(retry.0 * 2 / 3 + 1));
         Some(next)
     }
 

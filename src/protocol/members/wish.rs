@@ -119,7 +119,7 @@ impl Wishes {
         // it, and would answer clients. It would also clear its store before the other disks have
         // the data of its previous incarnation.
         let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
-            && joiner.is_none_or(|joiner| joiner.folder.is_none())
+            && joiner.is_none_or(|joiner| joiner.store.is_none())
             && !facts.view.waits()
             && !facts.needs_room()
             && !facts.view.tracks_losses();

@@ -419,7 +419,7 @@ mod tests {
     use crate::protocol::types::{NodeId, RequestId};
 
     /// Commits a request with this client id, which changes the state.
-    fn note(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
+    fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
         let request = call::of_encoded(RequestId(id), b"");
         let change = Change::State(Blob::from(&id.to_le_bytes()));
         let written = backup.write(&request, reply, change, Vec::new(), clock::now_ms);
@@ -433,9 +433,9 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         let answer = call::answered(&5).expect("it is written");
         let failure = call::failed(&CallFailure::Failed("no stock".to_owned()));
-        let first = [(1, &answer), (2, &failure)].map(|(id, reply)| note(&mut backup, id, reply));
+        let first = [(1, &answer), (2, &failure)].map(|(id, reply)| commit(&mut backup, id, reply));
         for id in 3..100 {
-            note(&mut backup, id, &answer);
+            commit(&mut backup, id, &answer);
         }
         (backup, first)
     }
@@ -464,7 +464,7 @@ mod tests {
         // The entries stay, and only they identify a retry now.
         let known = rested.ring.judge(request.ids(), Planted::NONE);
         assert_eq!(known, Known::New);
-        note(&mut rested, 100, b"");
+        commit(&mut rested, 100, b"");
         assert!(rested.ring.is_aging(), "the 33rd reply from the end");
     }
 
@@ -523,11 +523,11 @@ mod tests {
     #[test]
     fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
         let mut backup = Backup::read(&[], 0).expect("it is new");
-        note(&mut backup, 1, b"");
+        commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.ring).expect("it has room");
         let added = [&data, &b"\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
-        note(&mut backup, 2, b"");
+        commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.ring).expect("it has room");
         assert!(written.ends_with(b"more fields"));
         let request = call::without_id(b"");

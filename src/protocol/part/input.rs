@@ -5,7 +5,7 @@
 //! Each input comes with a [`Leased`], which names its view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Ran, Request, Room, Selection, Stock};
+use super::super::engine::{Ran, RecoveredRecords, Request, Room, Selection};
 use super::super::types::{ClusterId, Epoch, Key, Kind, NodeId};
 use super::super::view::View;
 use super::backup::LastWords;
@@ -125,7 +125,7 @@ pub enum Input {
     /// This view was decided. The nodes in `left` are not in it because they handed over and left.
     Install { view: View, left: Vec<NodeId> },
     /// The next view recovers from the disks. These are the shard's records from this node's disk.
-    Restore(Box<Stock>),
+    Restore(Box<RecoveredRecords>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// This incarnation of the node has ended, and the driver has stopped all actors. The shard

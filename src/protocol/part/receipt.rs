@@ -48,9 +48,17 @@ pub(super) fn take_in<'a, E>(
             kept.iter().for_each(|(key, _)| on_ack(key, engine, out));
         }
     }
-    let mut notes = Notes::default();
-    let read = read(engine, leased, from, head.epoch, messages, &mut notes, out);
-    let Notes { except, acked } = notes;
+    let mut outcome = ReadOutcome::default();
+    let read = read(
+        engine,
+        leased,
+        from,
+        head.epoch,
+        messages,
+        &mut outcome,
+        out,
+    );
+    let ReadOutcome { except, acked } = outcome;
     acked.iter().for_each(|key| on_ack(key, engine, out));
     if head.number > 0 {
         let copies = match same_epoch && read.is_ok() {
@@ -66,7 +74,7 @@ pub(super) fn take_in<'a, E>(
 
 /// What is collected while the messages of a frame are read.
 #[derive(Default)]
-struct Notes {
+struct ReadOutcome {
     /// The indices of the copies that we do not keep.
     except: Vec<u32>,
     /// The keys that are acknowledged by a separate message, since their copies had to wait for a
@@ -81,7 +89,7 @@ fn read<'a, E>(
     from: &NodeId,
     epoch: Epoch,
     messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
-    notes: &mut Notes,
+    outcome: &mut ReadOutcome,
     out: &mut Out,
 ) -> Result<(), E> {
     let mut messages = messages.into_iter();
@@ -98,13 +106,13 @@ fn read<'a, E>(
             match read? {
                 Read::Copy(key, copied) if same_epoch => {
                     if !engine.keep(from, key, copied, out) {
-                        notes.except.push(place);
+                        outcome.except.push(place);
                     }
                     place += 1;
                 }
                 Read::Other(Msg::Patch(patch)) if same_epoch => {
                     if !engine.patch(from, &patch, out) {
-                        notes.except.push(place);
+                        outcome.except.push(place);
                     }
                     place += 1;
                 }
@@ -114,13 +122,13 @@ fn read<'a, E>(
                 }
                 Read::Other(msg) => {
                     if let Msg::PutAck { key, .. } = &msg {
-                        notes.acked.push(key.clone());
+                        outcome.acked.push(key.clone());
                     }
                     engine.receive(leased, from, epoch, msg, out);
                 }
                 Read::NotKnown { what, is_copy } => {
                     if is_copy {
-                        notes.except.push(place);
+                        outcome.except.push(place);
                         place += 1;
                     }
                     if engine.view().contains(from) {

@@ -29,7 +29,7 @@ pub(super) struct Stateless {
 
 impl Stateless {
     /// Tracks the actor if it has no state after this outcome.
-    pub(super) fn note(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
+    pub(super) fn on_outcome(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
         match ran.data() {
             Some(data) if is_blank(data) => drop(self.keys.insert(key.clone())),
             // The actor's first call may have failed.

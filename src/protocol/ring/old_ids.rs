@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_peer_cut_off_is_refused() {
+    fn truncated_ids_from_a_peer_are_refused() {
         let old = called(2 * BATCH + 3, 1);
         let read = |old: &OldIds| {
             let written = postcard::to_stdvec(old).expect("it is written");
@@ -303,10 +303,10 @@ mod tests {
         };
         assert_eq!(read(&old), Ok(old.clone()));
         for (open, closed) in [(1, 0), (0, 1), (0, ID)] {
-            let mut cut = old.clone();
-            cut.open.truncate(old.open.len() - open);
-            cut.closed.truncate(old.closed.len() - closed);
-            assert!(read(&cut).is_err());
+            let mut truncated = old.clone();
+            truncated.open.truncate(old.open.len() - open);
+            truncated.closed.truncate(old.closed.len() - closed);
+            assert!(read(&truncated).is_err());
         }
         let mut full = old.clone();
         full.open.resize(BATCH * ID, 0);

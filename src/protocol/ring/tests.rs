@@ -30,7 +30,7 @@ fn of_client(once: RequestId, id: Option<RequestId>) -> Ids {
 }
 
 impl Ring {
-    fn note(&mut self, id: RequestId, span: u16, reply: &[u8]) {
+    fn record(&mut self, id: RequestId, span: u16, reply: &[u8]) {
         self.remember(of_node(id, span), reply, RING_LEN);
     }
 
@@ -42,7 +42,7 @@ impl Ring {
 
 fn filled(count: usize) -> Ring {
     let mut ring = Ring::default();
-    (0..count).for_each(|n| ring.note(id(n), 0, &reply(n)));
+    (0..count).for_each(|n| ring.record(id(n), 0, &reply(n)));
     ring
 }
 
@@ -79,7 +79,7 @@ fn a_remembered_request_gets_its_own_reply() {
 fn the_oldest_is_forgotten_when_the_ring_is_full() {
     let mut ring = filled(RING_LEN);
     assert_eq!(lookup(&ring, &id(0)), Some(&*reply(0)));
-    ring.note(id(RING_LEN), 0, &reply(RING_LEN));
+    ring.record(id(RING_LEN), 0, &reply(RING_LEN));
     assert_eq!(ring.len(), RING_LEN);
     assert_eq!(again(&ring, id(0)), Known::Forgotten);
     assert_eq!(lookup(&ring, &id(1)), Some(&*reply(1)));
@@ -92,7 +92,7 @@ fn an_overfull_ring_of_a_peer_shrinks_to_its_length() {
     overfull.entries.extend_from_within(..);
     let bytes = postcard::to_stdvec(&overfull).expect("it encodes");
     let mut ring: Ring = postcard::from_bytes(&bytes).expect("it decodes");
-    ring.note(id(1_000), 0, &reply(1_000));
+    ring.record(id(1_000), 0, &reply(1_000));
     assert_eq!(ring.len(), RING_LEN);
 }
 
@@ -111,16 +111,16 @@ fn an_empty_ring_costs_two_bytes() {
 }
 
 #[test]
-fn a_ring_that_is_cut_off_is_refused() {
+fn a_truncated_window_is_refused() {
     let mut ring = filled(2);
-    ring.note(id(2), 0, &[7; 300]);
+    ring.record(id(2), 0, &[7; 300]);
     assert_eq!(lookup(&ring, &id(2)), Some(&[7; 300][..]));
-    for cut in 1..ring.entries.len() {
+    for end in 1..ring.entries.len() {
         let mut short = ring.clone();
-        short.entries.truncate(cut);
+        short.entries.truncate(end);
         let bytes = postcard::to_stdvec(&short).expect("it encodes");
         let read = postcard::from_bytes::<Ring>(&bytes);
-        assert_eq!(read.is_ok(), [20, 40].contains(&cut), "{cut}");
+        assert_eq!(read.is_ok(), [20, 40].contains(&end), "{end}");
     }
 }
 
@@ -129,10 +129,10 @@ fn large_replies_are_forgotten_earlier_and_the_ring_says_so() {
     let mut ring = Ring::default();
     let large = vec![7; SHORT_REPLY_MAX];
     for n in 0..4 {
-        ring.note(id(n), 0, &large);
+        ring.record(id(n), 0, &large);
     }
     assert_eq!(again(&ring, id(9)), Known::New);
-    ring.note(id(4), 0, &large);
+    ring.record(id(4), 0, &large);
     assert_eq!(again(&ring, id(0)), Known::Forgotten);
     assert_eq!(again(&ring, id(9)), Known::New);
     assert_eq!(ring.len(), 4);
@@ -141,17 +141,17 @@ fn large_replies_are_forgotten_earlier_and_the_ring_says_so() {
 #[test]
 fn a_long_reply_pushes_out_no_short_one_and_only_the_latest_is_remembered() {
     let mut ring = Ring::default();
-    ring.note(id(0), 0, b"short");
+    ring.record(id(0), 0, b"short");
     for n in 1..4 {
         let long = vec![n as u8; 16 * RING_BYTES_MAX];
         let weight = ring.weight_with(long.len());
-        ring.note(id(n), 0, &long);
+        ring.record(id(n), 0, &long);
         let written = postcard::to_stdvec(&ring).expect("it encodes");
         assert!(written.len() <= weight && weight < 17 * RING_BYTES_MAX);
         assert_eq!(again(&ring, id(0)), Known::Replied(b"short"));
         assert_eq!(again(&ring, id(n)), Known::Replied(&long));
     }
-    ring.note(id(4), 0, b"short");
+    ring.record(id(4), 0, b"short");
     assert_eq!(ring.len(), 3);
     assert_eq!(again(&ring, id(2)), Known::Forgotten);
 }
@@ -165,7 +165,7 @@ fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_cal
         ring.remember(of_client(id(0), forwarded), &[0, 5], RING_LEN);
         ring.remember(of_client(id(1), None), &[1, 5], RING_LEN);
         for _ in 0..4 {
-            ring.note(issue("b@h"), 1, &large);
+            ring.record(issue("b@h"), 1, &large);
         }
         let written = postcard::to_stdvec(&ring).expect("it encodes");
         assert_eq!(postcard::from_bytes(&written), Ok(ring.clone()));
@@ -200,7 +200,7 @@ fn requests_without_a_clients_id_push_out_none() {
     let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
     let first = of_client(id(1), None);
     ring.remember(first, b"first", RING_LEN);
-    (0..3 * RING_LEN).for_each(|_| ring.note(issuer.issue(), 0, b""));
+    (0..3 * RING_LEN).for_each(|_| ring.record(issuer.issue(), 0, b""));
     assert_eq!(ring.judge(first, Planted::NONE), Known::Replied(b"first"));
     assert_eq!(ring.len(), RING_LEN + 1);
     assert!(!ring.is_aging(), "no id here can expire");
@@ -212,7 +212,7 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     let [mut a, mut b] = ["a@h", "b@h"].map(|name| Issuer::new(&NodeId::new(name, 1), 2));
     let mut ring = Ring::default();
     let heard = a.issue();
-    ring.note(heard, 1, b"heard");
+    ring.record(heard, 1, b"heard");
     a.close(heard);
     for n in 0..3 * RING_LEN {
         let of_b = (n % 2 == 0).then(|| b.issue());
@@ -245,7 +245,7 @@ fn a_later_life_of_a_node_goes_on_with_later_ids() {
     // More ids than there are microseconds between the two incarnations, as after a clock was set
     // back.
     for _ in 0..10_000 {
-        ring.note(before.issue(), 0, b"before");
+        ring.record(before.issue(), 0, b"before");
     }
     assert_eq!(again(&ring, after.issue()), Known::New);
     assert_eq!(ring.nodes(), 1);
@@ -277,7 +277,7 @@ fn three() -> (Issuer, [RequestId; 3], Ring) {
     let mut ring = Ring::default();
     let ids = [0, 1, 2].map(|n| {
         let id = issuer.issue();
-        ring.note(id, issuer.span(id, Planted::NONE), &reply(n));
+        ring.record(id, issuer.span(id, Planted::NONE), &reply(n));
         id
     });
     (issuer, ids, ring)
@@ -292,7 +292,7 @@ fn what_was_heard_is_forgotten_and_never_carried_out_again() {
     let fourth = issuer.issue();
     let span = issuer.span(fourth, Planted::NONE);
     assert_eq!(span, 3, "the second is open");
-    ring.note(fourth, span, &reply(3));
+    ring.record(fourth, span, &reply(3));
     assert_eq!(again(&ring, first), Known::Forgotten);
     for (n, id) in [(1, second), (2, third), (3, fourth)] {
         assert_eq!(again(&ring, id), Known::Replied(&reply(n)));
@@ -309,12 +309,12 @@ fn what_one_has_heard_says_nothing_of_what_others_ask() {
     let same_node = Issuer::new(&NodeId::new("a@h", 1), 3).issue();
     let (theirs, clients) = (other.issue(), of_client(id(7), None));
     for id in [theirs, same_node] {
-        ring.note(id, 0, b"other");
+        ring.record(id, 0, b"other");
     }
     ring.remember(clients, b"other", RING_LEN);
     ids.into_iter().for_each(|id| issuer.close(id));
     let latest = issuer.issue();
-    ring.note(latest, issuer.span(latest, Planted::NONE), b"latest");
+    ring.record(latest, issuer.span(latest, Planted::NONE), b"latest");
     assert_eq!(ring.len(), 4);
     for ids in [of_node(theirs, 0), of_node(same_node, 0), clients] {
         assert_eq!(ring.judge(ids, Planted::NONE), Known::Replied(b"other"));
@@ -331,7 +331,7 @@ fn an_id_that_is_open_for_very_long_says_nothing_rather_than_something_wrong() {
     let last = (0..usize::from(u16::MAX)).map(|_| issuer.issue()).last();
     let last = last.expect("many");
     assert_eq!(issuer.span(last, Planted::NONE), 0);
-    ring.note(last, 0, b"late");
+    ring.record(last, 0, b"late");
     assert_eq!(lookup(&ring, &first), Some(&*reply(0)));
 }
 
@@ -339,8 +339,8 @@ fn an_id_that_is_open_for_very_long_says_nothing_rather_than_something_wrong() {
 fn a_span_that_a_peer_makes_up_forgets_at_most_replies() {
     let (_, [first, ..], mut ring) = three();
     for span in [1, u16::MAX] {
-        ring.note(RequestId(u128::MAX), span, b"made up");
-        ring.note(RequestId(first.0 - 1), span, b"made up");
+        ring.record(RequestId(u128::MAX), span, b"made up");
+        ring.record(RequestId(first.0 - 1), span, b"made up");
     }
     assert!(ring.len() <= RING_LEN);
 }
@@ -350,8 +350,8 @@ fn a_reply_of_any_length_is_read_back() {
     for length in [254, 255, 256] {
         let mut ring = Ring::default();
         let long = vec![7; length];
-        ring.note(id(0), 0, &long);
-        ring.note(id(1), 0, b"next");
+        ring.record(id(0), 0, &long);
+        ring.record(id(1), 0, b"next");
         assert_eq!(lookup(&ring, &id(0)), Some(&*long));
         assert_eq!(lookup(&ring, &id(1)), Some(&b"next"[..]));
     }

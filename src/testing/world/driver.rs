@@ -160,7 +160,7 @@ impl Driver {
         let node = match &from {
             Some((node, _)) => node.clone(),
             None => {
-                self.faults.note_call_of_test();
+                self.faults.record_call_of_test();
                 // An application calls through one node, so its calls must not overtake its casts
                 // through another.
                 self.clients
@@ -241,7 +241,7 @@ impl Driver {
         if let Ran::Done { reply, data } = &ran {
             self.story.ended(&place, reply, data.as_deref());
             if !self.is_single_server {
-                self.timers.note(key, data.as_deref().unwrap_or_default());
+                self.timers.track(key, data.as_deref().unwrap_or_default());
                 if health != Health::Well && needs_runtime(&shown(reply)) {
                     self.stop = Some(Stop::Waits(key.clone()));
                 }

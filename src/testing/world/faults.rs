@@ -43,7 +43,7 @@ pub(super) enum Fault {
     /// The actor's node is lost.
     LoseNode,
     /// The actor's node is partitioned from all others.
-    Cut,
+    Partition,
     /// Some node is lost, perhaps that of the keeper or the caller.
     LoseAnyNode,
 }
@@ -74,14 +74,14 @@ impl Faults {
         }
     }
 
-    pub(super) fn note_call_of_test(&mut self) {
+    pub(super) fn record_call_of_test(&mut self) {
         self.pause_ms = PAUSE_MS;
     }
 
     /// What goes wrong at this moment, if anything.
     pub(super) fn at(&mut self, moment: Moment) -> Option<Fault> {
-        use Fault::{Cut, Drop, KillServer, LoseAnyNode, LoseNode, Rest};
-        if !self.are_on || self.port.roll(0..100) >= self.percent {
+        use Fault::{Drop, KillServer, LoseAnyNode, LoseNode, Partition, Rest};
+        if !self.are_on || self.port.random_in(0..100) >= self.percent {
             return None;
         }
         let now_ms = self.port.now_ms();
@@ -94,8 +94,15 @@ impl Faults {
         self.left = self.left.checked_sub(1)?;
         let faults: &[Fault] = match moment {
             Moment::AnswerToTest | Moment::Cast => &[Drop],
-            Moment::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Cut],
-            Moment::Handled => &[KillServer, Rest, LoseNode, Cut, Cut, LoseAnyNode],
+            Moment::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Partition],
+            Moment::Handled => &[
+                KillServer,
+                Rest,
+                LoseNode,
+                Partition,
+                Partition,
+                LoseAnyNode,
+            ],
         };
         Some(*self.port.pick(faults))
     }

@@ -60,7 +60,7 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn new(port: &Arc<Port>, planted: Planted) -> Self {
-        let names = (1..=port.roll(3..6)).map(|number| format!("node{number}"));
+        let names = (1..=port.random_in(3..6)).map(|number| format!("node{number}"));
         let view = View {
             recovery: None,
             cluster: ClusterId(1),
@@ -151,7 +151,7 @@ impl Nodes {
     }
 
     /// Partitions a node from all others. It keeps running.
-    pub(super) fn cut(&mut self, id: &NodeId) {
+    pub(super) fn partition(&mut self, id: &NodeId) {
         self.away = Some(id.clone());
         self.events
             .add(self.port.later(0..700), (id.clone(), Event::Evict));
@@ -182,7 +182,8 @@ impl Nodes {
             return;
         };
         match event {
-            Event::Frame { from, .. } if self.is_cut(&from) || self.is_cut(&id) => {}
+            Event::Frame { from, .. } if self.is_partitioned(&from) || self.is_partitioned(&id) => {
+            }
             Event::Frame { from, bytes } => {
                 let (cluster, head, messages) = wire::read_frame(&bytes).expect("our own frame");
                 let frame = Arrived {
@@ -240,7 +241,7 @@ impl Nodes {
         }
     }
 
-    fn is_cut(&self, id: &NodeId) -> bool {
+    fn is_partitioned(&self, id: &NodeId) -> bool {
         self.away.as_ref() == Some(id) && self.runs(id)
     }
 

@@ -58,7 +58,7 @@ pub(crate) enum Order {
     Settle(oneshot::Sender<()>),
     ResumeFaults,
     /// A line for the trace.
-    Note(String),
+    Trace(String),
 }
 
 /// The clock, the RNG and the command queue of one run.
@@ -91,21 +91,21 @@ impl Port {
     /// The next random number of this seed. This avoids the generators of `rand`, whose output may
     /// change with an update.
     pub(crate) fn random(&self) -> u64 {
-        let roll = u128::from(self.seed) << 64 | u128::from(self.rolls.fetch_add(1, Relaxed));
-        xxh3_64(&roll.to_le_bytes())
+        let input = u128::from(self.seed) << 64 | u128::from(self.rolls.fetch_add(1, Relaxed));
+        xxh3_64(&input.to_le_bytes())
     }
 
-    pub(crate) fn roll(&self, range: Range<u64>) -> u64 {
+    pub(crate) fn random_in(&self, range: Range<u64>) -> u64 {
         range.start + self.random() % (range.end - range.start)
     }
 
     pub(super) fn pick<'a, T>(&self, of: &'a [T]) -> &'a T {
-        &of[self.roll(0..of.len() as u64) as usize]
+        &of[self.random_in(0..of.len() as u64) as usize]
     }
 
     /// The current time plus a random delay from this range.
     pub(super) fn later(&self, delays_ms: Range<u64>) -> u64 {
-        self.now_ms() + self.roll(delays_ms)
+        self.now_ms() + self.random_in(delays_ms)
     }
 
     pub(crate) fn order(&self, order: Order) {

@@ -18,7 +18,7 @@ pub(super) struct Timers(BTreeSet<Key>);
 
 impl Timers {
     /// Tracks an actor if its new backup has a timer.
-    pub(super) fn note(&mut self, key: &Key, backup: &[u8]) {
+    pub(super) fn track(&mut self, key: &Key, backup: &[u8]) {
         if snapshot::due(backup).is_some() {
             self.0.insert(key.clone());
         }

@@ -21,21 +21,21 @@ fn encoded(state: Option<u8>) -> Vec<u8> {
     })
 }
 
-fn note() -> Note {
-    Note {
+fn manifest() -> Manifest {
+    Manifest {
         cluster: ClusterId(1),
         epoch: Epoch(9),
         types: vec!["player".into()],
-        ..Note::default()
+        ..Manifest::default()
     }
 }
 
 /// Appends to the store of `node` in the data directory.
-fn write(data: &TempDir, node: &str, note: &Note, fill: impl FnOnce(&mut Batch)) {
+fn write(data: &TempDir, node: &str, manifest: &Manifest, fill: impl FnOnce(&mut Batch)) {
     let place = Place::take(data.path(), &NodeName::new(node)).expect("it is free");
     let mut store = disk::Store::new(place, Limit::DEFAULT);
     store.open().expect("it opens");
-    let mut batch = Batch::of_note(note);
+    let mut batch = Batch::of_manifest(manifest);
     fill(&mut batch);
     store.write(&mut batch).expect("it is written");
     store.close().expect("it is closed");
@@ -69,14 +69,14 @@ fn exported(merge: &Merge) -> Result<Vec<String>, String> {
 #[test]
 fn the_newest_copy_wins_and_a_removal_counts_only_in_its_store() {
     let data = tempdir().expect("a directory");
-    write(&data, "a@h", &note(), |batch| {
+    write(&data, "a@h", &manifest(), |batch| {
         for key in ["deleted", "moved", "newer", "same"] {
             put(batch, key, (2, 7), STATE);
         }
         put(batch, "older", (3, 1), STATE);
         put(batch, "revived", (2, 7), TOMBSTONE);
     });
-    write(&data, "b@h", &note(), |batch| {
+    write(&data, "b@h", &manifest(), |batch| {
         put(batch, "deleted", (2, 8), TOMBSTONE);
         for key in ["newer", "revived", "moved", "removed"] {
             put(batch, key, (3, 1), STATE);
@@ -103,15 +103,15 @@ fn the_newest_copy_wins_and_a_removal_counts_only_in_its_store() {
 fn an_outdated_store_is_named_and_types_off_the_disk_are_left_out() {
     let data = tempdir().expect("a directory");
     let cache = Kind::of("cache");
-    write(&data, "a@h", &note(), |batch| {
+    write(&data, "a@h", &manifest(), |batch| {
         batch.put(cache, "page", Epoch(1), 1, &encoded(STATE));
     });
-    let later = Note {
+    let later = Manifest {
         epoch: Epoch(12),
         purged: Epoch(12),
-        horizon: Epoch(12),
+        gc_epoch: Epoch(12),
         off_disk: vec![cache],
-        ..note()
+        ..manifest()
     };
     write(&data, "b@h", &later, |batch| {
         put(batch, "ann", (1, 1), STATE)
@@ -125,12 +125,12 @@ fn an_outdated_store_is_named_and_types_off_the_disk_are_left_out() {
 #[test]
 fn a_store_that_changes_between_the_passes_fails_the_export() {
     let data = tempdir().expect("a directory");
-    write(&data, "a@h", &note(), |batch| {
+    write(&data, "a@h", &manifest(), |batch| {
         put(batch, "ann", (1, 1), STATE)
     });
     let merge = merge(&data);
     fs::remove_dir_all(data.path().join("a.disk")).expect("it is removed");
-    write(&data, "a@h", &note(), |batch| {
+    write(&data, "a@h", &manifest(), |batch| {
         put(batch, "ann", (1, 2), STATE)
     });
     assert!(exported(&merge).is_err_and(|why| why.contains("changed")));

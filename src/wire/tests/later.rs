@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::*;
 use crate::protocol::blob::Blob;
-use crate::protocol::disks::Folder;
+use crate::protocol::disks::StoreInfo;
 use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{Greeting, Role, Terms};
@@ -19,7 +19,7 @@ use crate::protocol::ring::Ring;
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
 use crate::protocol::types::{
-    FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
+    Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
 };
 use crate::protocol::view::{Recovery, View};
 
@@ -52,7 +52,7 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     site: Option<Site>,
     #[serde(default, skip_serializing_if = "is_default")]
-    folder: Option<FolderId>,
+    store: Option<StoreId>,
     #[serde(default, skip_serializing_if = "is_default")]
     off_disk: Vec<Kind>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -72,7 +72,7 @@ fn zoned(name: &str) -> ZonedMember {
         hosts: Hosts::ALL,
         terms: Terms::default(),
         site: Some(Site::of("a machine", "a zone")),
-        folder: None,
+        store: None,
         off_disk: Vec::new(),
         knows_outages: true,
         reports_load: true,
@@ -131,7 +131,7 @@ enum ToMembers {
         #[serde(default, skip_serializing_if = "is_default")]
         listed: Option<Vec<NodeName>>,
         #[serde(default, skip_serializing_if = "is_default")]
-        folder: Option<Box<Folder>>,
+        store: Option<Box<StoreInfo>>,
         #[serde(default, skip_serializing_if = "is_default")]
         unawaited: Vec<NodeId>,
         #[serde(default, skip_serializing_if = "is_default")]
@@ -143,7 +143,7 @@ enum ToMembers {
     _Farewell,
     NotKnown(NotKnown),
     /// A new kind of request.
-    ReadFolder {
+    ReadStore {
         token: u64,
         cluster: ClusterId,
     },
@@ -200,7 +200,7 @@ fn nobody_adds_so_much_to_a_member_that_views_become_too_long() {
 #[test]
 fn a_node_may_say_in_which_clusters_it_has_been() {
     let old = Greeting {
-        folder: None,
+        store: None,
         unawaited: Vec::new(),
         serial: 5,
         role: Role::Follows(id("a@h")),
@@ -231,7 +231,7 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
 #[test]
 fn a_new_kind_of_request_is_refused_by_its_token() {
     let (token, cluster) = (300, ClusterId(1));
-    let request = written(&ToMembers::ReadFolder { token, cluster });
+    let request = written(&ToMembers::ReadStore { token, cluster });
     let heard = read_control(&[&[VERSION], &*request].concat());
     let Err(DecodeError::NotKnown(what)) = heard else {
         panic!("{heard:?}");
@@ -256,7 +256,7 @@ enum ToShard {
     Forward {
         key: Key,
         token: u64,
-        request: SureRequest,
+        request: DurableRequest,
     },
     Reply {
         token: u64,
@@ -268,7 +268,7 @@ enum ToShard {
 
 /// A durable call, whose answer waits for the disks.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct SureRequest {
+struct DurableRequest {
     id: Option<RequestId>,
     payload: Blob,
     once: bool,
@@ -315,7 +315,7 @@ fn a_call_may_wait_for_the_disks() {
     let new = |waits_for_disks| ToShard::Forward {
         key: key.clone(),
         token: 9,
-        request: SureRequest {
+        request: DurableRequest {
             id: Some(RequestId(1 << 100)),
             payload: Blob::from(b"a call"),
             once: false,

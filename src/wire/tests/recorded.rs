@@ -20,7 +20,7 @@ use crate::protocol::growing;
 /// The directory of the upcoming release.
 const NEXT: &str = "next";
 
-fn folder() -> PathBuf {
+fn recordings_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire")
 }
 
@@ -113,16 +113,21 @@ pub(crate) fn check<T: PartialEq + Debug>(
     write: impl Fn(&T) -> Vec<u8>,
     read: impl Fn(&[u8]) -> Option<T>,
 ) {
-    let of = |release: &str| folder().join(release).join(file).with_extension("txt");
+    let of = |release: &str| {
+        recordings_dir()
+            .join(release)
+            .join(file)
+            .with_extension("txt")
+    };
     if std::env::var_os("RECORD_WIRE").is_some() {
         let lines: Vec<_> = samples
             .iter()
             .map(|(name, sample)| (*name, write(sample)))
             .collect();
-        fs::create_dir_all(folder().join(NEXT)).expect("a directory");
+        fs::create_dir_all(recordings_dir().join(NEXT)).expect("a directory");
         fs::write(of(NEXT), text_of(&lines)).expect("a file");
     }
-    for release in fs::read_dir(folder()).expect("a directory of releases") {
+    for release in fs::read_dir(recordings_dir()).expect("a directory of releases") {
         let release = release.expect("a directory").file_name();
         let release = release.to_string_lossy();
         // An old release may not have had such messages.
@@ -232,7 +237,9 @@ mod tests {
 
     /// Reads the recordings of a release: none, if it has no directory.
     fn files_of(release: &str) -> BTreeMap<OsString, Vec<u8>> {
-        let files = fs::read_dir(folder().join(release)).into_iter().flatten();
+        let files = fs::read_dir(recordings_dir().join(release))
+            .into_iter()
+            .flatten();
         let read = |file: DirEntry| (file.file_name(), fs::read(file.path()).expect("a file"));
         files.flatten().map(read).collect()
     }

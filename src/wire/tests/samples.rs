@@ -5,14 +5,14 @@ use super::recorded::{check, check_growing, check_whole};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, Piece};
-use crate::protocol::disks::{Folder, Found, Note, Progress};
+use crate::protocol::disks::{Found, Manifest, Progress, StoreInfo};
 use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
 use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    FolderId, Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId,
+    Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
 };
 use crate::protocol::view::{Restored, View};
 
@@ -58,7 +58,7 @@ fn view() -> View {
 /// A view whose member has a store, and that has recovered from the stores once.
 pub(super) fn restored_view() -> View {
     let member = Member {
-        folder: Some(FolderId(u64::MAX)),
+        store: Some(StoreId(u64::MAX)),
         off_disk: vec![Kind::of("room")],
         ..somewhere("a@h")
     };
@@ -74,19 +74,19 @@ pub(super) fn restored_view() -> View {
     })
 }
 
-pub(super) fn folder() -> Folder {
-    let mut note = Note::default().emptied_in(&restored_view());
-    (note.base, note.horizon, note.changes) = (Epoch(3), Epoch(2), 70_000);
+pub(super) fn store_info() -> StoreInfo {
+    let mut manifest = Manifest::default().emptied_in(&restored_view());
+    (manifest.base, manifest.gc_epoch, manifest.changes) = (Epoch(3), Epoch(2), 70_000);
     let found = Found {
-        note,
+        manifest,
         generation: Epoch(5),
         has_records: true,
         has_refused: true,
         ..Found::default()
     };
-    Folder {
+    StoreInfo {
         is_read: Some(true),
-        ..Folder::new(FolderId(u64::MAX), found)
+        ..StoreInfo::new(StoreId(u64::MAX), found)
     }
 }
 
@@ -98,14 +98,14 @@ fn progress() -> Progress {
         noted: Epoch(5),
         base: Epoch(4),
         purged: Epoch(3),
-        horizon: Epoch(2),
+        gc_epoch: Epoch(2),
         is_given_up: true,
         asks: 9,
         hurries: 8,
         answers: 7,
         is_stopping: false,
         stops_all: true,
-        wave: 0,
+        drain_phase: 0,
     }
 }
 
@@ -404,7 +404,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             }),
             refuses: view.as_ref().map(|_| epoch),
             listed: None,
-            folder: None,
+            store: None,
             unawaited: Vec::new(),
             view,
             leads: true,
@@ -421,13 +421,13 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     }
     let mut shows = greeting(Role::Looks, None);
     if let members::Msg::Greeting(greeting) = &mut shows {
-        (greeting.folder, greeting.unawaited) = (Some(Box::new(folder())), vec![id("b@h")]);
+        (greeting.store, greeting.unawaited) = (Some(Box::new(store_info())), vec![id("b@h")]);
     }
     let mut has_lost = shows.clone();
     if let members::Msg::Greeting(greeting) = &mut has_lost {
-        let mut folder = folder();
-        folder.found.note.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
-        greeting.folder = Some(Box::new(folder));
+        let mut store_info = store_info();
+        store_info.found.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
+        greeting.store = Some(Box::new(store_info));
     }
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
@@ -441,8 +441,8 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         disk: Some(Box::new(progress)),
         load: None,
     };
-    let mut in_wave = progress();
-    (in_wave.is_stopping, in_wave.wave) = (true, 3);
+    let mut draining = progress();
+    (draining.is_stopping, draining.drain_phase) = (true, 3);
     let samples = [
         (
             "Ping",
@@ -457,7 +457,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             },
         ),
         ("Ping: disk", ping_with(progress())),
-        ("Ping: in a wave", ping_with(in_wave)),
+        ("Ping: in a wave", ping_with(draining)),
         ("Greeting: a folder with a loss", has_lost),
         ("Pong", members::Msg::Pong(pong)),
         (

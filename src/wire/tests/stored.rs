@@ -2,12 +2,12 @@
 //! `recorded.rs`.
 
 use super::recorded::check_growing;
-use super::samples::{folder, id, restored_view};
+use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::ring::{Ids, RING_LEN, Ring};
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
-use crate::protocol::types::{Epoch, FolderId, RequestId};
+use crate::protocol::types::{Epoch, RequestId, StoreId};
 
 #[test]
 fn the_backups_of_servers_are_read_and_written_as_recorded() {
@@ -56,11 +56,11 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
 
 #[test]
 fn losses_and_outages_are_read_and_written_as_recorded() {
-    let (mut view, mut folder) = (restored_view(), folder());
+    let (mut view, mut store) = (restored_view(), store_info());
     view.members[0].knows_outages = true;
     let absent = Absent {
         life: id("d@h"),
-        folder: Some(FolderId(7)),
+        store: Some(StoreId(7)),
         changes: 70_000,
         until: Epoch(299),
         is_forgotten: true,
@@ -76,9 +76,9 @@ fn losses_and_outages_are_read_and_written_as_recorded() {
     view.report_loss((outage.since, vec![id("d@h")]));
     view.continue_outage(outage.since, Some(outage));
     if let Some(restored) = view.recovery.as_mut().and_then(|it| it.restored.as_mut()) {
-        (restored.previous, restored.changes) = (vec![id("a@h")], vec![(FolderId(8), 9)]);
+        (restored.previous, restored.changes) = (vec![id("a@h")], vec![(StoreId(8), 9)]);
     }
-    folder.found.note.enter(&view);
-    (folder.found.is_damaged, folder.found.previous) = (true, Some(Epoch(4)));
-    check_growing("outages", &[("a view and a store", (view, folder))]);
+    store.found.manifest.enter(&view);
+    (store.found.is_damaged, store.found.previous) = (true, Some(Epoch(4)));
+    check_growing("outages", &[("a view and a store", (view, store))]);
 }

@@ -8,7 +8,7 @@ use super::stage::{ABC, Stage, awaited_by, copy, counter, disk_line};
 use crate::support::wait_until;
 
 #[test]
-fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_cut() {
+fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_loss() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.wait_on_disk();
@@ -27,7 +27,7 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
     );
     stage.work();
     stage.wait_on_disks_of(&stage.others("a"));
-    stage.cut_power_now();
+    stage.lose_power_now();
 
     // The disk is still full.
     stage.come_back(&ABC);
@@ -44,14 +44,14 @@ fn a_disk_that_was_given_up_counts_again_when_it_has_caught_up() {
     stage.mend_disk("a");
     stage.wait_logged("b", "counts again");
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.start(&["a", "c"]);
     stage.forget("b");
     stage.check_all();
 }
 
 #[test]
-fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
+fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     const LIMIT: u64 = 1 << 20;
     let stage = Stage::with(&["a", "b"], |spec| match spec.short() {
         "a" => spec.option("--disk-max", &LIMIT.to_string()),
@@ -68,7 +68,7 @@ fn at_the_limit_of_its_folder_a_node_goes_on_and_says_so() {
     let a = stage.cluster.node("a");
     assert!(disk_line(&a, "a").contains("reached their limit"));
     assert!(counter(&a, "disk_bytes").is_some_and(|bytes| bytes <= LIMIT));
-    let records = fs::read_dir(stage.folder("a").join("records")).expect("its records");
+    let records = fs::read_dir(stage.store_dir("a").join("records")).expect("its records");
     let bytes: u64 = records
         .flatten()
         .flat_map(|it| it.metadata())
@@ -89,7 +89,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
     stage.kill(&["b"]);
     stage.work();
     stage.wait_on_disks_of(&stage.others("a"));
-    stage.cut_power_now();
+    stage.lose_power_now();
 
     stage.mend_disk("a");
     stage.start(&["a", "b"]);
@@ -110,7 +110,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     stage.cluster.wait_serving();
     stage.mend_disk("a");
     a.wait_for_end();
-    stage.cut_power_now();
+    stage.lose_power_now();
 
     stage.start(&["a"]);
     wait_until("a waits for d, too", || {
@@ -120,7 +120,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
 
 /// The stores of a and b have no record of the last incarnation of c, which has everything.
 #[test]
-fn two_full_disks_wait_for_a_later_folder_that_is_in_sight_and_tell_of_a_loss_without_it() {
+fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_without_it() {
     let stage = Stage::new();
     assert!(stage.terminate(&["c"]));
     stage.wait_safe("a");
@@ -146,7 +146,7 @@ fn two_full_disks_wait_for_a_later_folder_that_is_in_sight_and_tell_of_a_loss_wi
     stage.cluster.wait_serving();
     stage.check("a");
 
-    stage.cut_power_now();
+    stage.lose_power_now();
     ABC.iter()
         .for_each(|name| copy(&copy_of(name), &stage.data(name)));
     stage.start(&["a", "b"]);

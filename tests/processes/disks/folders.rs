@@ -9,7 +9,7 @@ use crate::support::sandbox::{Ended, Sandbox};
 use crate::support::wait_until;
 
 #[test]
-fn an_old_copy_of_a_folder_counts_as_missing() {
+fn an_old_copy_of_a_store_counts_as_missing() {
     let stage = Stage::new();
     let backup = stage.cluster.sandbox.path("backup");
     stage.wait_safe("a");
@@ -21,7 +21,7 @@ fn an_old_copy_of_a_folder_counts_as_missing() {
         stage.wait_on_disk();
     }
     stage.stop_all();
-    copy(&backup.join("a.disk"), &stage.folder("a"));
+    copy(&backup.join("a.disk"), &stage.store_dir("a"));
     stage.start(&ABC);
     stage.wait_logged("b", "the folder is an old copy");
     stage.forget("a");
@@ -77,7 +77,7 @@ fn the_data_directory_of_another_cluster_is_called_so() {
 }
 
 #[test]
-fn the_log_names_a_folder_that_was_emptied_and_the_command_that_goes_on_without_it() {
+fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_it() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.stop_all();
@@ -90,7 +90,7 @@ fn the_log_names_a_folder_that_was_emptied_and_the_command_that_goes_on_without_
 }
 
 #[test]
-fn the_folder_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
+fn the_store_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     let other = Stage::new();
     other.fill("stranger", 20);
     other.stop_all();
@@ -103,13 +103,13 @@ fn the_folder_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     let ours = stage.cluster.node("a").view();
     assert!(theirs.epoch > ours.epoch);
     stage.stop_all();
-    copy(&other.folder("a"), &stage.folder("a"));
+    copy(&other.store_dir("a"), &stage.store_dir("a"));
     stage.start(&ABC);
     stage.forget("a");
     assert_eq!(stage.cluster.node("b").view().cluster, ours.cluster);
     stage.check("b");
-    let kept: Vec<Vec<u8>> = files(&stage.folder("a")).into_values().collect();
-    for (path, bytes) in files(&other.folder("a").join("records")) {
+    let kept: Vec<Vec<u8>> = files(&stage.store_dir("a")).into_values().collect();
+    for (path, bytes) in files(&other.store_dir("a").join("records")) {
         assert!(
             kept.contains(&bytes),
             "{path:?} of the other cluster is gone"
@@ -127,8 +127,8 @@ fn start_alone(stage: &Stage) -> Ended {
 fn a_later_format_is_refused_and_stays_untouched() {
     let stage = Stage::new();
     stage.stop_all();
-    let folder = stage.folder("a");
-    let ours = files(&folder);
+    let store_dir = stage.store_dir("a");
+    let ours = files(&store_dir);
     let last = ours
         .keys()
         .rfind(|path| path.extension().is_some_and(|it| it == "records"));
@@ -143,19 +143,22 @@ fn a_later_format_is_refused_and_stays_untouched() {
         // The checksum of a header covers its title. With the old checksum, this would count as a
         // flipped bit.
         later[56] ^= 1;
-        fs::write(folder.join(path), later).expect("a file");
-        let before = files(&folder);
+        fs::write(store_dir.join(path), later).expect("a file");
+        let before = files(&store_dir);
         let ended = start_alone(&stage);
         assert_eq!(ended.code, Some(1), "{ended:?}");
         assert!(ended.stderr.contains("a later release wrote"), "{ended:?}");
-        assert!(files(&folder) == before, "the node has changed the store");
-        fs::write(folder.join(path), &ours[path]).expect("a file");
+        assert!(
+            files(&store_dir) == before,
+            "the node has changed the store"
+        );
+        fs::write(store_dir.join(path), &ours[path]).expect("a file");
     }
     stage.come_back(&ABC);
 }
 
 #[test]
-fn a_node_whose_folder_cannot_be_used_does_not_start_and_says_what_to_do() {
+fn a_node_whose_store_cannot_be_used_does_not_start_and_says_what_to_do() {
     let sandbox = Sandbox::calm();
     assert_eq!(sandbox.run(&["a"], "nodes\n").code, Some(0));
     let records = sandbox.path("run/a.disk/records");

@@ -37,7 +37,7 @@ fn move_twice(stage: &Stage, data: [&Path; 3]) {
     let (mut hosts, nodes) = (Vec::new(), Vec::from_iter(ABC.into_iter().zip(data)));
     stage.start_as(on_new_hosts(&mut hosts, &nodes));
     stage.check_all();
-    stage.cut_power();
+    stage.lose_power();
     stage.start_as(on_new_hosts(&mut hosts, &nodes));
     stage.check_all();
 }
@@ -58,7 +58,7 @@ fn nodes_come_back_on_other_hosts_with_one_data_directory() {
     stage.stop_all();
     let shared = stage.data("all");
     for name in ABC {
-        copy(&stage.folder(name), &shared.join(format!("{name}.disk")));
+        copy(&stage.store_dir(name), &shared.join(format!("{name}.disk")));
     }
     move_twice(&stage, [&shared; 3]);
 }
@@ -95,11 +95,11 @@ fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts()
 }
 
 #[test]
-fn a_copy_of_a_folder_that_runs_beside_its_original_is_not_admitted() {
+fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
     let stage = Stage::new();
     stage.wait_safe("a");
     let (host, data) = (Sandbox::calm(), stage.data("copy"));
-    copy(&stage.folder("a"), &data.join("a.disk"));
+    copy(&stage.store_dir("a"), &data.join("a.disk"));
     stage.work();
     let spec = Spec::new(&format!("a@{}", host.addr(PORT).ip()))
         .listen(host.addr(PORT))

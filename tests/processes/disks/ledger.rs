@@ -50,7 +50,7 @@ struct Seen {
     /// How many rewards had been asked for by the last export.
     rewards: usize,
     /// Whether there was a power loss since that version, so that an earlier state may be back.
-    is_cut: bool,
+    had_power_loss: bool,
 }
 
 /// Whether a request must have been applied.
@@ -98,7 +98,7 @@ impl Ledger {
     }
 
     /// Records a power loss. Everything that was acknowledged before `on_disk` was durable.
-    pub(super) fn cut(&mut self, on_disk: Instant) {
+    pub(super) fn record_power_loss(&mut self, on_disk: Instant) {
         for player in &mut self.players {
             let rewards = player.rewards.iter_mut().map(|(fate, _)| fate);
             for fate in rewards.chain(&mut player.deletion) {
@@ -106,7 +106,10 @@ impl Ledger {
                     *fate = Fate::May;
                 }
             }
-            player.seen.iter_mut().for_each(|seen| seen.is_cut = true);
+            player
+                .seen
+                .iter_mut()
+                .for_each(|seen| seen.had_power_loss = true);
         }
     }
 
@@ -202,14 +205,14 @@ impl Player {
         let mut next = Seen {
             version,
             rewards: self.rewards.len(),
-            is_cut: false,
+            had_power_loss: false,
         };
         if let Some(seen) = self.seen.filter(|seen| version <= seen.version) {
             let is_newer = points >> (2 * seen.rewards) != 0;
-            if is_newer || version < seen.version && !seen.is_cut {
+            if is_newer || version < seen.version && !seen.had_power_loss {
                 return Err("the version has not grown");
             }
-            (next.version, next.is_cut) = (seen.version, version < seen.version);
+            (next.version, next.had_power_loss) = (seen.version, version < seen.version);
         }
         self.seen = Some(next);
         Ok(())

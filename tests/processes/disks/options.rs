@@ -33,7 +33,7 @@ fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
 }
 
 #[test]
-fn nodes_without_disks_have_no_folders_and_begin_empty() {
+fn nodes_without_disks_have_no_stores_and_begin_empty() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--no-disk"));
     assert_eq!(counter(&stage.cluster.node("a"), "disk_bytes"), None);
     stage.without_client(|| {
@@ -42,11 +42,11 @@ fn nodes_without_disks_have_no_folders_and_begin_empty() {
         stage.cluster.wait_serving();
         assert!(stage.export("a").is_empty());
     });
-    assert!(ABC.iter().all(|name| !stage.folder(name).exists()));
+    assert!(ABC.iter().all(|name| !stage.store_dir(name).exists()));
 }
 
 #[test]
-fn sure_answers_need_a_disk() {
+fn durable_replies_need_a_disk() {
     let ended = Sandbox::calm().run(&["a", "--no-disk", "--sure"], "");
     assert_eq!(ended.code, Some(65), "{ended:?}");
     assert!(ended.stderr.contains("need a disk"), "{ended:?}");

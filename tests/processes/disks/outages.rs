@@ -36,7 +36,7 @@ fn wait_outage(stage: &Stage) {
 /// Five nodes, of which d and e have lost their power at once.
 fn without_two(options: impl Fn(Spec) -> Spec + 'static) -> Stage {
     let stage = five(options);
-    stage.cut_power_of(&["d", "e"]);
+    stage.lose_power_of(&["d", "e"]);
     wait_outage(&stage);
     stage
 }
@@ -145,10 +145,10 @@ fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
 }
 
 #[test]
-fn a_power_cut_that_reaches_two_nodes_first_loses_nothing_older() {
+fn a_power_loss_that_reaches_two_nodes_first_loses_nothing_older() {
     let stage = without_two(|spec| spec);
     stage.work();
-    stage.cut_power_now();
+    stage.lose_power_now();
     stage.come_back(&FIVE);
 }
 
@@ -156,12 +156,12 @@ fn a_power_cut_that_reaches_two_nodes_first_loses_nothing_older() {
 fn two_nodes_in_a_crash_loop_lose_nothing_and_set_nothing_aside() {
     let stage = five(|spec| spec);
     for _ in 0..4 {
-        stage.cut_power_of(&["d", "e"]);
+        stage.lose_power_of(&["d", "e"]);
         stage.start(&["d", "e"]);
         stage.cluster.wait_serving();
     }
     stage.check_all();
-    assert!(!stage.folder("d").join("aside-1").exists());
+    assert!(!stage.store_dir("d").join("aside-1").exists());
 }
 
 #[test]
@@ -173,9 +173,9 @@ fn two_nodes_that_end_before_they_have_handed_over_lose_nothing() {
         stage.cluster.node(name).signal(Signal::SIGTERM);
     }
     stage.wait_logged("d", "this node leaves");
-    stage.cut_power_of(&["d", "e"]);
+    stage.lose_power_of(&["d", "e"]);
     stage.cluster.cont("c");
-    stage.cut_power_now();
+    stage.lose_power_now();
     stage.come_back(&FIVE);
 }
 
@@ -253,7 +253,7 @@ fn a_loss_is_reported_by_every_node_until_an_operator_accepts_it() {
                 .iter()
                 .all(|it| !it.view().possible_loss)
         );
-        assert!(stage.folder("d").join("aside-1").exists());
+        assert!(stage.store_dir("d").join("aside-1").exists());
     });
 }
 

@@ -12,9 +12,9 @@ use crate::support::{wait_for, wait_until};
 const BY_ITSELF: &str = "this wait ends by itself";
 
 #[test]
-fn after_a_power_cut_all_is_there_that_the_disks_had_and_the_log_says_what_may_be_missing() {
+fn after_a_power_loss_all_is_there_that_the_disks_had_and_the_log_says_what_may_be_missing() {
     let stage = Stage::new();
-    stage.cut_power();
+    stage.lose_power();
     stage.come_back(&ABC);
     for name in ABC {
         let line = stage.wait_logged(name, "back from disks");
@@ -50,7 +50,7 @@ fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
     stage.kill(&["b"]);
     stage.come_back(&["b"]);
     stage.wait_safe("b");
-    stage.cut_power();
+    stage.lose_power();
 
     stage.start(&["c"]);
     let c = stage.cluster.node("c");
@@ -59,13 +59,13 @@ fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
 }
 
 #[test]
-fn a_second_power_cut_right_after_the_first_answer_loses_nothing_older() {
+fn a_second_power_loss_right_after_the_first_answer_loses_nothing_older() {
     let stage = Stage::new();
-    stage.cut_power();
+    stage.lose_power();
     for has_small_files in [true, false] {
         stage.start(&ABC);
         stage.wait_acknowledged(1);
-        stage.cut_power_now();
+        stage.lose_power_now();
         if !has_small_files {
             ABC.iter().for_each(|name| stage.empty_small_file(name));
         }
@@ -86,7 +86,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     stage.work();
     stage.work();
     assert!(counter(&stage.cluster.node("d"), "players") > Some(0));
-    stage.cut_power_now();
+    stage.lose_power_now();
     stage.mend_disk("d");
 
     // On a slow machine the disk of d may have been given up. Then d is the one node that may be missing.
@@ -104,7 +104,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
 }
 
 #[test]
-fn sure_answers_survive_a_power_cut_and_the_loss_of_a_folder() {
+fn durable_replies_survive_a_power_loss_and_the_loss_of_a_store() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--sure"));
     stage.wait_safe("a");
     stage.work();
@@ -121,7 +121,7 @@ fn without_two_of_five() -> Stage {
     stage.fill("resting", 200);
     stage.wait_safe("a");
     stage.wait_on_disk();
-    stage.cut_power_of(&["d", "e"]);
+    stage.lose_power_of(&["d", "e"]);
     for name in ABC {
         let node = stage.cluster.node(name);
         wait_until("the node refuses", || {
@@ -134,13 +134,13 @@ fn without_two_of_five() -> Stage {
 }
 
 #[test]
-fn a_cluster_that_refuses_goes_on_without_an_operator_when_the_folders_are_back() {
+fn a_cluster_that_refuses_goes_on_without_an_operator_when_the_stores_are_back() {
     let stage = without_two_of_five();
     stage.come_back(&["d", "e"]);
 }
 
 #[test]
-fn a_cluster_that_refuses_goes_on_without_the_folders_when_the_loss_is_accepted() {
+fn a_cluster_that_refuses_goes_on_without_the_stores_when_the_loss_is_accepted() {
     let stage = without_two_of_five();
     let a = stage.cluster.node("a");
     let answer = a.ask("accept_loss");
@@ -178,7 +178,7 @@ impl Row {
 }
 
 #[test]
-fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_power_cut() {
+fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_power_loss() {
     let (stage, mut row) = (Stage::new(), Row::default());
     stage.without_client(|| {
         row.follow(&stage);
@@ -201,7 +201,7 @@ fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_pow
 fn nodes_that_have_everything_go_on_by_themselves_after_a_wait() {
     let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "1000"));
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.come_back(&["b", "c"]);
     let line = stage.wait_logged("b", "back from disks");
     assert!(line.contains("without a@"), "{line}");
@@ -216,7 +216,7 @@ fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
         spec.env(POWER_CUTS, "1000")
     });
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.come_back(&["b", "c"]);
 }
 
@@ -224,7 +224,7 @@ fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
 fn nodes_that_may_lack_something_go_on_waiting() {
     let stage = Stage::with(&FIVE, |spec| spec.env(POWER_CUTS, "1"));
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.start(&ABC);
     let a = stage.cluster.node("a");
     wait_until("a waits for both", || awaited_by(&a) == ["d", "e"]);
@@ -245,7 +245,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
 fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
     let stage = Stage::new();
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.start(&["b", "c"]);
     let eval = |line: &str| {
         let mut command = stage.cluster.sandbox.command(PROGRAM);

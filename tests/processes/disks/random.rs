@@ -65,7 +65,7 @@ fn round(stage: &Stage, dice: &mut Dice) {
     stage.wait_acknowledged(dice.between(0, 60) as usize);
     match stop {
         Stop::Kill if names.len() == 1 => stage.kill(&names),
-        Stop::Kill => stage.cut_power_of(&names),
+        Stop::Kill => stage.lose_power_of(&names),
         Stop::Terminate => assert!(stage.terminate(&names) || fault.is_some()),
         Stop::Command => stage.stop_all(),
     }

@@ -118,12 +118,12 @@ fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
         stage.stop_all();
         let place = |name: &str, player: &str| {
             let wanted = [&[player.len() as u8], player.as_bytes()].concat();
-            files(&stage.folder(name).join("records"))
+            files(&stage.store_dir(name).join("records"))
                 .into_iter()
                 .find_map(|(path, bytes)| {
                     let at = bytes.windows(wanted.len()).position(|it| it == wanted)?;
                     Some((
-                        stage.folder(name).join("records").join(path),
+                        stage.store_dir(name).join("records").join(path),
                         bytes,
                         at + wanted.len(),
                     ))
@@ -170,11 +170,11 @@ fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
         stage.wait_safe("a");
         stage.break_disk("a", "slow");
         stage.start(&["b"]);
-        let previous = stage.folder("b").join("previous-1");
+        let previous = stage.store_dir("b").join("previous-1");
         wait_until("b keeps its old records", || previous.exists());
         stage.mend_disk("a");
         wait_until("b deletes them", || !previous.exists());
-        assert!(!stage.folder("b").join("aside-1").exists());
+        assert!(!stage.store_dir("b").join("aside-1").exists());
     });
 }
 
@@ -204,7 +204,7 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
 fn changes_that_are_lost_behind_hanging_disks_are_reported() {
     with_players(Stage::new(), |stage| {
         ABC.iter().for_each(|name| stage.break_disk(name, "slow"));
-        let is_marked = |name: &&str| stage.folder(name).join("records/refused").exists();
+        let is_marked = |name: &&str| stage.store_dir(name).join("records/refused").exists();
         wait_until("the stores are marked", || ABC.iter().all(is_marked));
         assert_eq!(stage.cluster.node("a").reward("late", 1), "1");
         stage.kill(&ABC);
@@ -264,7 +264,7 @@ fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
     stage.kill(&["c"]);
     stage.cluster.wait_serving();
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.come_back(&["a", "b"]);
 }
 
@@ -292,7 +292,7 @@ fn clones_of_a_node_with_records_say_that_their_stores_are_copies() {
     with_players(Stage::new(), |stage| {
         stage.stop_all();
         for name in ["b", "c"] {
-            copy(&stage.folder("a"), &stage.folder(name));
+            copy(&stage.store_dir("a"), &stage.store_dir(name));
         }
         stage.start(&ABC);
         for name in ABC {

@@ -151,20 +151,20 @@ impl Stage {
 // Stops and faults.
 impl Stage {
     /// Simulates a power loss of all nodes, while the disks lack the latest changes.
-    pub(super) fn cut_power(&self) {
+    pub(super) fn lose_power(&self) {
         self.wait_on_disk();
         self.work();
-        self.cut_power_now();
+        self.lose_power_now();
     }
 
     /// Simulates a power loss of all nodes at once.
-    pub(super) fn cut_power_now(&self) {
+    pub(super) fn lose_power_now(&self) {
         let nodes = self.cluster.nodes();
-        self.cut_power_of(&nodes.iter().map(|node| node.name()).collect::<Vec<_>>());
+        self.lose_power_of(&nodes.iter().map(|node| node.name()).collect::<Vec<_>>());
     }
 
     /// Kills more nodes at once than the in-memory backups cover.
-    pub(super) fn cut_power_of(&self, names: &[&str]) {
+    pub(super) fn lose_power_of(&self, names: &[&str]) {
         self.kill(names);
         self.allow_loss();
     }
@@ -179,7 +179,7 @@ impl Stage {
 
     /// Allows the loss of all changes that were not seen to be durable.
     pub(super) fn allow_loss(&self) {
-        lock(&self.ledger).cut(self.on_disk.get());
+        lock(&self.ledger).record_power_loss(self.on_disk.get());
     }
 
     /// Sends SIGTERM to these nodes at the same moment, and returns whether all have ended with success.
@@ -206,17 +206,17 @@ impl Stage {
 
     /// Makes the disk of a node `full` or `slow`.
     pub(super) fn break_disk(&self, name: &str, fault: &str) {
-        let (folder, mut private) = (self.folder(name), DirBuilder::new());
+        let (store_dir, mut private) = (self.store_dir(name), DirBuilder::new());
         private
             .recursive(true)
             .mode(0o700)
-            .create(&folder)
+            .create(&store_dir)
             .expect("a directory");
-        fs::write(folder.join("fault"), fault).expect("a file");
+        fs::write(store_dir.join("fault"), fault).expect("a file");
     }
 
     pub(super) fn mend_disk(&self, name: &str) {
-        fs::remove_file(self.folder(name).join("fault")).expect("a fault");
+        fs::remove_file(self.store_dir(name).join("fault")).expect("a fault");
     }
 
     /// Empties the membership record beside the store, as a power loss may: that file is never
@@ -373,7 +373,7 @@ impl Stage {
         self.cluster.sandbox.path(&format!("data-{name}"))
     }
 
-    pub(super) fn folder(&self, name: &str) -> PathBuf {
+    pub(super) fn store_dir(&self, name: &str) -> PathBuf {
         self.data(name).join(format!("{name}.disk"))
     }
 }

@@ -80,7 +80,7 @@ fn stop_all_loses_nothing_and_moves_nothing() {
 }
 
 #[test]
-fn a_power_cut_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_away() {
+fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_away() {
     let (stage, mut dice) = (Stage::new(), dice());
     stage.wait_safe("a");
     let steps = ABC
@@ -99,7 +99,7 @@ fn a_power_cut_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_
         }
     }
     stage.wait_acknowledged(dice.between(0, 10) as usize);
-    stage.cut_power_now();
+    stage.lose_power_now();
 
     let mut back = ABC.to_vec();
     let away = back.remove(dice.between(0, 3) as usize);
@@ -116,11 +116,11 @@ fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() 
     let c = stage.cluster.take("c");
     assert_eq!(c.last_words("leave"), "left");
     assert!(c.wait_for_end().success());
-    assert!(!stage.folder("c").join("records").exists());
-    assert!(!files(&stage.folder("c").join("aside-1")).is_empty());
+    assert!(!stage.store_dir("c").join("records").exists());
+    assert!(!files(&stage.store_dir("c").join("aside-1")).is_empty());
     stage.cluster.wait_serving();
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.start_as(
         ["a", "b"]
             .map(|name| stage.spec_among(name, &["a", "b"]))
@@ -143,7 +143,7 @@ fn release_before() -> PathBuf {
 }
 
 #[test]
-fn the_next_release_goes_on_from_the_folders_of_the_one_before() {
+fn the_next_release_recovers_from_the_stores_of_the_one_before() {
     let before = release_before();
     let stage = Stage::with(&ABC, move |spec| spec.program(&before));
     stage.check("a");

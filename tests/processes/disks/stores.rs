@@ -23,8 +23,8 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
     stage.wait_safe("a");
     assert!(stage.terminate(&["a"]));
     let (records, aside) = (
-        stage.folder("a").join("records"),
-        stage.folder("a").join("aside-1"),
+        stage.store_dir("a").join("records"),
+        stage.store_dir("a").join("aside-1"),
     );
     copy(&records, &aside);
     let old = files(&records);
@@ -39,11 +39,11 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
     stage.mend_disk("a");
     stage.wait_logged("a", "has caught up");
     wait_until("the previous store is deleted", || {
-        !stage.folder("a").join("previous-1").exists()
+        !stage.store_dir("a").join("previous-1").exists()
     });
     assert!(files(&aside) == old && !records.join("refused").exists());
     stage.wait_safe("a");
-    stage.cut_power();
+    stage.lose_power();
     stage.come_back(&ABC);
 }
 
@@ -52,16 +52,16 @@ fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.stop_all();
-    let file = stage.folder("a").join("records/0000000001.records");
+    let file = stage.store_dir("a").join("records/0000000001.records");
     let mut bytes = fs::read(&file).expect("a file");
     let at = bytes.len() / 3;
     bytes[at] ^= 1;
     fs::write(&file, &bytes).expect("a file");
-    let before = files(&stage.folder("a"));
+    let before = files(&stage.store_dir("a"));
 
     stage.start(&["a"]);
     stage.wait_logged("a", "0000000001.records is damaged between bytes");
-    assert!(files(&stage.folder("a")) == before);
+    assert!(files(&stage.store_dir("a")) == before);
     stage.start(&["b", "c"]);
     stage.go_on_without("a");
     stage.check_all();
@@ -89,10 +89,10 @@ fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_counts_in_an_empt
         for (path, bytes) in files(&backup(name)) {
             fs::write(stage.data(name).join(path), bytes).expect("a file");
         }
-        let before = files(&stage.folder(name));
+        let before = files(&stage.store_dir(name));
         let why = refusal(&stage, name, &ABC);
         assert!(why.contains("empty the directory, then unpack"), "{why}");
-        assert!(files(&stage.folder(name)) == before);
+        assert!(files(&stage.store_dir(name)) == before);
         copy(&backup(name), &stage.data(name));
     }
     stage.come_back(&ABC);
@@ -108,7 +108,7 @@ fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
         fs::rename(stage.data(old), stage.data(new)).expect("the same data directory");
         if old == "c" {
             // An earlier release has started under the new name.
-            fs::create_dir_all(stage.folder(new).join("records")).expect("an empty store");
+            fs::create_dir_all(stage.store_dir(new).join("records")).expect("an empty store");
         }
         let why = refusal(&stage, new, &NAMES);
         let command = why.split('\'').find(|text| text.starts_with("mv "));
@@ -131,7 +131,7 @@ fn machines_from_the_image_of_a_node_that_has_run_alone_form_a_cluster() {
         stage.start(&["a"]);
         stage.kill(&["a"]);
         for name in ["b", "c"] {
-            copy(&stage.folder("a"), &stage.folder(name));
+            copy(&stage.store_dir("a"), &stage.store_dir(name));
         }
         stage.start(&ABC);
         stage.cluster.wait_serving();

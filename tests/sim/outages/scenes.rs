@@ -1,10 +1,10 @@
 //! Regression tests for bugs in the outage rules, each as an explicit scenario.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Folder, Found, Note, Roll};
+use statekeeper::protocol::disks::{Found, Manifest, RecoveryPlan, StoreInfo};
 use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::outage::{Absent, Outage};
-use statekeeper::protocol::types::{ClusterId, Epoch, FolderId, Member, NodeId};
+use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 use super::KEYS;
@@ -17,8 +17,11 @@ use crate::sim::network::{Place, Weather};
 fn two_paused_nodes_lose_nothing() -> Result<(), String> {
     let mut run = five_nodes()?;
     for place in [3, 4] {
-        let is_writing =
-            |cluster: &Cluster| cluster.at(place).is_some_and(|it| it.writer.is_cutting());
+        let is_writing = |cluster: &Cluster| {
+            cluster
+                .at(place)
+                .is_some_and(|it| it.writer.is_checkpointing())
+        };
         let cluster = &mut run.cluster;
         while !is_writing(cluster) {
             cluster.run_until(cluster.now + 1);
@@ -49,7 +52,7 @@ fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), 
     }
     cluster.kill(number(cluster, 3), false);
     for (a, b) in [(4, 1), (1, 4), (4, 2), (2, 4)] {
-        cluster.network.cut(a, b);
+        cluster.network.partition(a, b);
     }
     run.pass(6_000)?;
     let view = run.cluster.latest().map(|it| it.members.view());
@@ -63,9 +66,9 @@ fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), 
 /// of its former incarnation.
 #[test]
 fn a_member_that_died_at_its_admission_counts_as_back() {
-    let outdated = Note {
+    let outdated = Manifest {
         purged: Epoch(2),
-        ..note(3, 3)
+        ..manifest(3, 3)
     };
     assert!(returns(0, outdated.clone()).back.is_some());
     assert!(returns(7, outdated).back.is_none(), "this is an old copy");
@@ -75,9 +78,9 @@ fn a_member_that_died_at_its_admission_counts_as_back() {
 /// outage, and the power failed.
 #[test]
 fn a_base_from_the_outage_makes_no_witness() {
-    assert!(returns(7, note(5, 5)).has_all);
-    assert!(!returns(7, note(5, 4)).has_all);
-    assert!(!returns(7, note(8, 8)).has_all);
+    assert!(returns(7, manifest(5, 5)).has_all);
+    assert!(!returns(7, manifest(5, 4)).has_all);
+    assert!(!returns(7, manifest(8, 8)).has_all);
 }
 
 /// Five quiescent nodes with one backup, whose clients have written for a while.
@@ -93,23 +96,23 @@ fn five_nodes() -> Result<Run, String> {
 }
 
 /// The manifest of a store in that epoch and with that base.
-fn note(epoch: u64, base: u64) -> Note {
-    Note {
+fn manifest(epoch: u64, base: u64) -> Manifest {
+    Manifest {
         cluster: ClusterId(1),
         epoch: Epoch(epoch),
         base: Epoch(base),
         purged: Epoch(base),
         changes: 7,
-        ..Note::default()
+        ..Manifest::default()
     }
 }
 
 /// What a cold start concludes about one of two missing members, whose store has this manifest. The
 /// others know of this many `changes`.
-fn returns(changes: u64, its_note: Note) -> Absent {
-    let absent = |name, folder| Absent {
+fn returns(changes: u64, its_manifest: Manifest) -> Absent {
+    let absent = |name, store| Absent {
         life: NodeId::new(name, 1),
-        folder: Some(FolderId(folder)),
+        store: Some(StoreId(store)),
         changes,
         until: Epoch(5),
         is_forgotten: false,
@@ -122,25 +125,25 @@ fn returns(changes: u64, its_note: Note) -> Absent {
         rankings: Vec::new(),
         absent: vec![absent("b@h", 1), absent("c@h", 2)],
     };
-    let latest = Note {
-        horizon: Epoch(4),
+    let latest = Manifest {
+        gc_epoch: Epoch(4),
         outages: vec![outage],
-        ..note(9, 8)
+        ..manifest(9, 8)
     };
-    let folder = |id, note| {
+    let store = |id, manifest| {
         let found = Found {
-            note,
+            manifest,
             ..Found::default()
         };
-        Folder::new(FolderId(id), found)
+        StoreInfo::new(StoreId(id), found)
     };
     let (a, b) = (NodeId::new("a@h", 2), NodeId::new("b@h", 2));
-    let (of_a, of_b) = (folder(0, latest), folder(1, its_note));
-    let roll = Roll::of(ClusterId(1), vec![(&a, &of_a), (&b, &of_b)], Planted::NONE);
+    let (of_a, of_b) = (store(0, latest), store(1, its_manifest));
+    let plan = RecoveryPlan::of(ClusterId(1), vec![(&a, &of_a), (&b, &of_b)], Planted::NONE);
     let member = Member {
         knows_outages: true,
         ..Member::new(a.clone(), "h:1")
     };
-    let view = roll.restore(&View::alone(ClusterId(1), member).waiting(), Epoch(100));
+    let view = plan.restore(&View::alone(ClusterId(1), member).waiting(), Epoch(100));
     view.outages()[0].absent[0].clone()
 }

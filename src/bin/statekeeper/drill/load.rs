@@ -37,7 +37,7 @@ pub(super) struct Counts {
 
 impl Counts {
     /// Records the reply to a one-point reward, for a player that had `before` points.
-    fn note(&mut self, before: i64, total: i64, waited: Duration) {
+    fn record(&mut self, before: i64, total: i64, waited: Duration) {
         self.rewards += 1;
         self.lost += (before + 1 - total).max(0).unsigned_abs();
         self.twice += (total - before - 1).max(0).unsigned_abs();
@@ -131,7 +131,7 @@ async fn client(
     while !*is_over.borrow() {
         let asked = Instant::now();
         let total = reward(&node, &name).await?;
-        counts.note(before, total, asked.elapsed());
+        counts.record(before, total, asked.elapsed());
         before = total;
         sleep(PAUSE).await;
     }
@@ -153,7 +153,7 @@ mod tests {
     fn an_answer_must_have_one_point_more_than_the_one_before() {
         let mut counts = Counts::default();
         for (before, total) in [(0, 1), (1, 2), (2, 1), (1, 3)] {
-            counts.note(before, total, Duration::ZERO);
+            counts.record(before, total, Duration::ZERO);
         }
         assert_eq!((counts.rewards, counts.lost, counts.twice), (4, 2, 1));
     }

@@ -144,7 +144,7 @@ impl Victim {
 }
 
 /// Records how this process's node was started.
-pub(crate) fn note_start(args: &Args) {
+pub(crate) fn record_start(args: &Args) {
     let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || std::process::id() == 1;
     let _ = RESTART.set(match () {
         () if args.cluster.is_some() => Restart::Never,

@@ -112,7 +112,7 @@ impl Begun {
         let file = tempfile::Builder::new()
             .prefix("export.")
             .suffix(".part")
-            .tempfile_in(folder(&wanted));
+            .tempfile_in(parent_dir(&wanted));
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
             kind => format!("no file can be created in its directory: {kind}"),
@@ -124,12 +124,12 @@ impl Begun {
         self.file.as_file().sync_all()?;
         self.file.persist_noclobber(&self.wanted)?;
         // Some file systems cannot fsync a directory. The file is complete there, too.
-        let _ = File::open(folder(&self.wanted)).and_then(|folder| folder.sync_all());
+        let _ = File::open(parent_dir(&self.wanted)).and_then(|parent_dir| parent_dir.sync_all());
         Ok(())
     }
 }
 
-fn folder(file: &Path) -> &Path {
-    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
-    folder.unwrap_or(Path::new("."))
+fn parent_dir(file: &Path) -> &Path {
+    let parent_dir = file.parent().filter(|it| !it.as_os_str().is_empty());
+    parent_dir.unwrap_or(Path::new("."))
 }

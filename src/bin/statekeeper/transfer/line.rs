@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn each_recorded_export_is_read_and_written_alike() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/exports");
-        let files = fs::read_dir(folder)
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/exports");
+        let files = fs::read_dir(dir)
             .expect("a directory")
             .map(|file| file.expect("a file").path());
         let texts: Vec<String> = files

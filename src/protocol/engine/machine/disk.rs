@@ -2,7 +2,7 @@
 
 use super::Engine;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::slots::{CutEnd, Records, Stock, Walk};
+use crate::protocol::engine::slots::{CheckpointEnd, Records, RecoveredRecords, Walk};
 use crate::protocol::types::{Epoch, Kind};
 use crate::protocol::view::View;
 
@@ -15,26 +15,31 @@ impl Engine {
     }
 
     /// Whether the checkpoint with this number is in progress. A restore cancels it.
-    pub fn is_cutting(&self, number: u64) -> bool {
-        self.slots.is_cutting(number)
+    pub fn is_checkpointing(&self, number: u64) -> bool {
+        self.slots.is_checkpointing(number)
     }
 
     /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
     /// whose dropped records may be removed.
-    pub(crate) fn begin_cut(&mut self, numbers: (u64, u64), walk: Option<Walk>, off_disk: &[Kind]) {
-        self.slots.begin_cut(numbers, walk, off_disk);
+    pub(crate) fn begin_checkpoint(
+        &mut self,
+        numbers: (u64, u64),
+        walk: Option<Walk>,
+        off_disk: &[Kind],
+    ) {
+        self.slots.begin_checkpoint(numbers, walk, off_disk);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
-    pub(crate) fn copy_next(&mut self, to: &mut impl Records) -> Option<CutEnd> {
+    pub(crate) fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
         self.slots.copy_next(to)
     }
 
     /// Records that no disk can restore a copy from before this epoch.
-    pub(crate) fn note_purged(&mut self, epoch: Epoch) {
+    pub(crate) fn record_purged(&mut self, epoch: Epoch) {
         self.purged = epoch;
-        self.slots.note_purged(epoch);
+        self.slots.record_purged(epoch);
     }
 
     /// Installs a view that resumes from the disks, with the records recovered from this node's
@@ -43,10 +48,10 @@ impl Engine {
         &mut self,
         leased: bool,
         view: View,
-        stock: Stock,
+        recovered: RecoveredRecords,
         out: &mut dyn Effects,
     ) {
-        self.install(leased, view, Some(stock), out);
+        self.install(leased, view, Some(recovered), out);
         self.follow_up(out);
     }
 }

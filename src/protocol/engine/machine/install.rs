@@ -7,18 +7,18 @@ use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::inquiry::Inquiries;
 use crate::protocol::engine::leave;
 use crate::protocol::engine::proof::Proof;
-use crate::protocol::engine::slots::Stock;
+use crate::protocol::engine::slots::RecoveredRecords;
 use crate::protocol::types::Key;
 use crate::protocol::view::View;
 
 impl Engine {
     /// Installs a view of a later epoch, or of another cluster; views in between may be skipped. If
-    /// the view resumes from the disks, `stock` holds the records of this node's disk.
+    /// the view resumes from the disks, `recovered` holds the records of this node's disk.
     pub(super) fn install(
         &mut self,
         leased: bool,
         view: View,
-        stock: Option<Stock>,
+        recovered: Option<RecoveredRecords>,
         out: &mut dyn Effects,
     ) {
         let is_purged = self.is_purged();
@@ -29,9 +29,9 @@ impl Engine {
             return;
         };
         let view = self.cx.layout.view();
-        self.cx.lost.install(&before, view, stock.is_some());
+        self.cx.lost.install(&before, view, recovered.is_some());
         self.cx.proof = Proof::of(self.cx.layout.view(), self.cx.planted);
-        if stock.is_some() {
+        if recovered.is_some() {
             // Any disk may restore a later state of any key, so no home has authority, and no copy
             // is known to be in place.
             self.cx.layout.forget_lineage();
@@ -53,8 +53,8 @@ impl Engine {
         let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
             leave::give_up(&mut self.books, &mut self.wanted, rests, key, own, out);
         };
-        if let Some(stock) = stock {
-            self.slots.restore(stock, &mut give_up, out);
+        if let Some(recovered) = recovered {
+            self.slots.restore(recovered, &mut give_up, out);
         }
         self.slots
             .install(&self.cx, change, was_complete, &mut give_up, out);

@@ -206,8 +206,8 @@ impl Engine {
 
     /// Records, just before a view is installed, which nodes are missing from it because they left
     /// gracefully.
-    pub fn note_leavers(&mut self, left: Vec<NodeId>) {
-        self.suspects.note_leavers(left);
+    pub fn record_leavers(&mut self, left: Vec<NodeId>) {
+        self.suspects.record_leavers(left);
     }
 
     /// Consumes the engine. Returns the tokens of all local requests, each with whether the request

@@ -17,7 +17,7 @@ const ON_THE_MISSING: [&str; 5] = ["d@h", "e@h", "a@h", "b@h", "c@h"];
 fn outage() -> View {
     let absent = |name| Absent {
         life: id(name),
-        folder: None,
+        store: None,
         changes: 1,
         until: Epoch(1),
         is_forgotten: false,
@@ -146,7 +146,7 @@ fn a_key_that_stays_off_the_disks_does_not_wait() {
 #[test]
 fn a_former_owner_takes_a_record_back_that_the_missing_disks_may_lack() {
     let mut shard = former_owner();
-    shard.engine.begin_cut((1, 0), None, &[]);
+    shard.engine.begin_checkpoint((1, 0), None, &[]);
     shard.step(Input::Install(outage()));
     assert_eq!(version(&shard), Some((Epoch(1), 2)));
 }
@@ -154,8 +154,8 @@ fn a_former_owner_takes_a_record_back_that_the_missing_disks_may_lack() {
 #[test]
 fn a_former_owner_forgets_the_record_when_the_other_disks_have_it() {
     let mut shard = former_owner();
-    shard.engine.begin_cut((1, 0), None, &[]);
-    shard.engine.begin_cut((2, 1), None, &[]);
+    shard.engine.begin_checkpoint((1, 0), None, &[]);
+    shard.engine.begin_checkpoint((2, 1), None, &[]);
     shard.step(Input::Install(outage()));
     assert_eq!(version(&shard), None);
 }
@@ -163,7 +163,7 @@ fn a_former_owner_forgets_the_record_when_the_other_disks_have_it() {
 #[test]
 fn a_former_owner_forgets_the_record_before_tombstones_go() {
     let mut shard = former_owner();
-    shard.engine.note_purged(Epoch(2));
+    shard.engine.record_purged(Epoch(2));
     shard.step(Input::Install(outage()));
     assert_eq!(version(&shard), None);
 }

@@ -47,10 +47,10 @@ const DROPPED_MAX: usize = 131_072;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Blanks {
     /// The tombstones that were here when this view was installed.
-    noted_now: BTreeMap<Key, Note>,
+    noted_now: BTreeMap<Key, TombstoneMark>,
     /// The tombstones that were here when the previous view was installed, if this node completed
     /// its barrier.
-    noted_before: BTreeMap<Key, Note>,
+    noted_before: BTreeMap<Key, TombstoneMark>,
     /// The tick at which this view was installed. 0 if there is no grace period.
     since: u64,
     /// The grace period of a tombstone, in ticks: as long as clients may retry their requests to
@@ -64,7 +64,7 @@ pub(super) struct Blanks {
 
 /// A tombstone that was here when a view was installed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Note {
+struct TombstoneMark {
     gen_: Epoch,
     ver: u64,
     /// The tick of that install.
@@ -96,12 +96,12 @@ impl Blanks {
     }
 
     /// Marks a slot that the sweep has visited, if it is a tombstone.
-    pub(super) fn note(&mut self, key: &Key, slot: &Slot) {
-        if let Some(note) = self.note_of(slot)
+    pub(super) fn mark(&mut self, key: &Key, slot: &Slot) {
+        if let Some(mark) = self.mark_of(slot)
             && self.noted_now.len() < DROPPED_MAX
             && !self.noted_before.contains_key(key)
         {
-            self.noted_now.insert(key.clone(), note);
+            self.noted_now.insert(key.clone(), mark);
         }
     }
 
@@ -116,9 +116,9 @@ impl Blanks {
         if cx.layout.backups() > 0 || cx.layout.view().members.len() > 1 || !self.is_time(cx.tick) {
             return;
         }
-        for (key, note) in std::mem::take(&mut self.noted_now) {
-            if erase(inventory, &key, note.gen_, note.ver) {
-                self.dropped_at = self.dropped_at.max(note.ver);
+        for (key, mark) in std::mem::take(&mut self.noted_now) {
+            if erase(inventory, &key, mark.gen_, mark.ver) {
+                self.dropped_at = self.dropped_at.max(mark.ver);
             }
         }
         self.noted_now = self.all(inventory).take(DROPPED_MAX).collect();
@@ -138,11 +138,11 @@ impl Blanks {
         } else if !cx.barrier.is_clean() {
             return;
         }
-        for (key, note) in noted {
-            let Note { gen_, ver, since } = note;
+        for (key, mark) in noted {
+            let TombstoneMark { gen_, ver, since } = mark;
             let is_young = cx.tick - since < self.stay_ticks;
             if is_young && !cx.planted.has(Defect::BlankForgotten) {
-                self.noted_now.insert(key, note);
+                self.noted_now.insert(key, mark);
             } else if erase(inventory, &key, gen_, ver) {
                 for to in cx.layout.top(&key).filter(|to| *to != cx.layout.me()) {
                     let key = key.clone();
@@ -160,12 +160,12 @@ impl Blanks {
     }
 
     /// None if the slot is not a tombstone, or must not be dropped.
-    fn note_of(&self, slot: &Slot) -> Option<Note> {
+    fn mark_of(&self, slot: &Slot) -> Option<TombstoneMark> {
         let rec = slot.as_rec()?;
         let (gen_, ver, since) = (rec.gen_, rec.ver, self.since);
         // Version 0: the actor never existed, there was only a claim whose sender was lost. These
         // few records stay.
-        (slot.role() == Role::Blank && ver > 0).then_some(Note { gen_, ver, since })
+        (slot.role() == Role::Blank && ver > 0).then_some(TombstoneMark { gen_, ver, since })
     }
 
     /// Whether a grace period has just elapsed, since the install or since this was last true.
@@ -175,12 +175,12 @@ impl Blanks {
     }
 
     /// The tombstones that may eventually be dropped.
-    fn all(&self, inventory: &Inventory) -> impl Iterator<Item = (Key, Note)> {
+    fn all(&self, inventory: &Inventory) -> impl Iterator<Item = (Key, TombstoneMark)> {
         let table = inventory.table();
         let blank = |place: &usize| matches!(table.role_at(*place), Some((_, Role::Blank)));
         (0..table.places()).filter(blank).filter_map(|place| {
-            let note = self.note_of(table.at(place)?)?;
-            Some((table.key_at(place)?, note))
+            let mark = self.mark_of(table.at(place)?)?;
+            Some((table.key_at(place)?, mark))
         })
     }
 }

@@ -62,7 +62,7 @@ pub struct Walk {
 
 /// The result of a shard's checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct CutEnd {
+pub struct CheckpointEnd {
     /// Whether the shard has written all its records for the compaction.
     pub has_walked: bool,
     /// The first checkpoint whose dropped records are still on the disk.
@@ -86,7 +86,7 @@ pub(super) struct Changes {
     dropped_bytes: usize,
     retained: Retained,
     has_lost_track: bool,
-    cut: Cutting,
+    checkpoint: OpenCheckpoint,
     /// The compaction that the walk belongs to, the next bucket, and the table's `moves` at the
     /// first bucket.
     walked: (u64, Option<usize>, u32),
@@ -94,7 +94,7 @@ pub(super) struct Changes {
 
 /// The remaining work of the current checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Cutting {
+struct OpenCheckpoint {
     number: u64,
     marked: Vec<u64>,
     released: Vec<Key>,
@@ -121,8 +121,8 @@ impl Changes {
             self.last_words
                 .push_back((key.clone(), gen_, ver, slot.data().into()));
         }
-        if !self.cut.released.is_empty() {
-            self.cut.dropped_again.insert(key.clone());
+        if !self.checkpoint.released.is_empty() {
+            self.checkpoint.dropped_again.insert(key.clone());
         }
         self.dropped.push(key.clone());
         self.dropped_bytes += size_of::<Key>();
@@ -145,37 +145,39 @@ impl Changes {
         walk: Option<Walk>,
         off_disk: &[Kind],
     ) {
-        self.retained.begin_cut((number, released));
-        let cut = &mut self.cut;
-        cut.marked.append(&mut self.marked);
-        if cut.marked.len() > 2 * table.len() + AT_ONCE {
+        self.retained.begin_checkpoint((number, released));
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.marked.append(&mut self.marked);
+        if checkpoint.marked.len() > 2 * table.len() + AT_ONCE {
             // The disk is stalled, and slots have come and gone meanwhile.
-            cut.marked = table.hashes_where(Slot::is_marked);
+            checkpoint.marked = table.hashes_where(Slot::is_marked);
         }
         if !self.dropped.is_empty() {
             self.held
                 .push_back((number, std::mem::take(&mut self.dropped)));
         }
-        let count = self.held.partition_point(|(cut, _)| *cut <= released);
+        let count = self
+            .held
+            .partition_point(|(checkpoint, _)| *checkpoint <= released);
         for (_, mut keys) in self.held.drain(..count) {
             self.dropped_bytes -= keys.len() * size_of::<Key>();
-            cut.released.append(&mut keys);
+            checkpoint.released.append(&mut keys);
         }
         let held = self.held.iter().flat_map(|(_, keys)| keys);
-        cut.dropped_again = match cut.released.is_empty() {
+        checkpoint.dropped_again = match checkpoint.released.is_empty() {
             true => BTreeSet::new(),
             false => held.cloned().collect(),
         };
-        (cut.number, cut.steps) = (number, walk.map_or(0, |walk| walk.steps));
-        off_disk.clone_into(&mut cut.off_disk);
+        (checkpoint.number, checkpoint.steps) = (number, walk.map_or(0, |walk| walk.steps));
+        off_disk.clone_into(&mut checkpoint.off_disk);
         if let Some(walk) = walk.filter(|walk| walk.since != self.walked.0) {
             self.walked = (walk.since, Some(0), table.moves());
         }
     }
 
     /// Whether the checkpoint with this number has begun.
-    pub(super) fn is_cutting(&self, number: u64) -> bool {
-        self.cut.number == number
+    pub(super) fn is_checkpointing(&self, number: u64) -> bool {
+        self.checkpoint.number == number
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
@@ -184,25 +186,29 @@ impl Changes {
         &mut self,
         table: &mut Table<Slot>,
         to: &mut impl Records,
-    ) -> Option<CutEnd> {
+    ) -> Option<CheckpointEnd> {
         // Final versions go first: a key that has returned has a later version.
         if !self.last_words.is_empty() {
             self.copy_last_words(to);
-        } else if !self.cut.marked.is_empty() {
+        } else if !self.checkpoint.marked.is_empty() {
             self.copy_marked(table, to);
-        } else if !self.cut.released.is_empty() {
+        } else if !self.checkpoint.released.is_empty() {
             self.remove_released(table, to);
-        } else if self.cut.steps > 0 && self.walked.1.is_some() {
+        } else if self.checkpoint.steps > 0 && self.walked.1.is_some() {
             self.walk(table, to);
         } else {
             // A burst of changes must not keep its memory for ever.
-            self.cut.marked.shrink_to(AT_ONCE);
+            self.checkpoint.marked.shrink_to(AT_ONCE);
             self.marked.shrink_to(2 * self.marked.len() + AT_ONCE);
-            self.cut.released = Vec::new();
-            let next = (!self.dropped.is_empty()).then_some(self.cut.number + 1);
-            return Some(CutEnd {
+            self.checkpoint.released = Vec::new();
+            let next = (!self.dropped.is_empty()).then_some(self.checkpoint.number + 1);
+            return Some(CheckpointEnd {
                 has_walked: self.walked.1.is_none() && self.walked.0 > 0,
-                oldest_held: self.held.front().map(|(cut, _)| *cut).or(next),
+                oldest_held: self
+                    .held
+                    .front()
+                    .map(|(checkpoint, _)| *checkpoint)
+                    .or(next),
                 has_lost_track: std::mem::take(&mut self.has_lost_track),
             });
         }
@@ -216,16 +222,16 @@ impl Changes {
                 return;
             };
             self.dropped_bytes -= size_of::<Key>() + data.len();
-            if !self.cut.off_disk.contains(&key.kind()) {
+            if !self.checkpoint.off_disk.contains(&key.kind()) {
                 to.put(key.kind(), key.name(), gen_, ver, &data);
             }
         }
     }
 
     fn copy_marked(&mut self, table: &mut Table<Slot>, to: &mut impl Records) {
-        let Cutting {
+        let OpenCheckpoint {
             marked, off_disk, ..
-        } = &mut self.cut;
+        } = &mut self.checkpoint;
         for copied in 0..AT_ONCE {
             if copied % PREFETCHED == 0 {
                 let next = marked.iter().rev().take(PREFETCHED);
@@ -245,10 +251,10 @@ impl Changes {
 
     fn remove_released(&mut self, table: &Table<Slot>, to: &mut impl Records) {
         for _ in 0..AT_ONCE {
-            let Some(key) = self.cut.released.pop_if(|_| !to.is_full()) else {
+            let Some(key) = self.checkpoint.released.pop_if(|_| !to.is_full()) else {
                 return;
             };
-            if table.get(&key).is_none() && !self.cut.dropped_again.contains(&key) {
+            if table.get(&key).is_none() && !self.checkpoint.dropped_again.contains(&key) {
                 to.remove(key.kind(), key.name());
             }
         }
@@ -262,17 +268,25 @@ impl Changes {
         }
         let from = next.unwrap_or_default();
         let mut place = from;
-        while place < table.places().min(from + AT_ONCE) && self.cut.steps > 0 && !to.is_full() {
+        while place < table.places().min(from + AT_ONCE)
+            && self.checkpoint.steps > 0
+            && !to.is_full()
+        {
             if place % PREFETCHED == 0 {
                 let places: SmallVec<[usize; PREFETCHED]> = (place..place + PREFETCHED).collect();
                 prefetch_states(table, &places);
             }
             let mut steps = 1;
             if let Some((key, slot)) = table.content_at(place) {
-                put(to, &self.cut.off_disk, (key.kind(), key.name()), slot);
+                put(
+                    to,
+                    &self.checkpoint.off_disk,
+                    (key.kind(), key.name()),
+                    slot,
+                );
                 steps += slot.data().len() / STEP_BYTES;
             }
-            self.cut.steps = self.cut.steps.saturating_sub(steps);
+            self.checkpoint.steps = self.checkpoint.steps.saturating_sub(steps);
             place += 1;
         }
         *next = (place < table.places()).then_some(place);

@@ -122,7 +122,7 @@ impl Inventory {
 
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
-        self.derived.timers.note(|| key.clone(), slot.data());
+        self.derived.timers.update(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
         if self.derived.changes.is_some() {
             let before = self.table.get(key);
@@ -169,7 +169,7 @@ impl Inventory {
 
     /// The dirty records, and the table from which a checkpoint copies them. None on a node without
     /// a disk.
-    pub(super) fn for_cut(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
+    pub(super) fn for_checkpoint(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
         Some((self.derived.changes.as_deref_mut()?, &mut self.table))
     }
 
@@ -284,7 +284,7 @@ impl Owned<'_> {
 
     /// Stores the next version of the state.
     pub(crate) fn write(&mut self, data: Blob) {
-        self.derived.timers.note(|| self.key.clone(), &data);
+        self.derived.timers.update(|| self.key.clone(), &data);
         self.own.ver += 1;
         self.remember(data);
     }
@@ -313,7 +313,7 @@ impl Owned<'_> {
     }
 
     /// Records that `from` has this version. Returns false if `from` is not a keeper.
-    pub(crate) fn note_ack(&mut self, from: &NodeId, ver: u64) -> bool {
+    pub(crate) fn record_ack(&mut self, from: &NodeId, ver: u64) -> bool {
         let own = &mut *self.own;
         let Some((_, acked)) = own.keepers.iter_mut().find(|(id, _)| id == from) else {
             return false;
@@ -384,7 +384,7 @@ impl Kept<'_> {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
             self.rec.data = State::from_slice(data);
         }
-        self.derived.timers.note(|| self.key.to_key(), data);
+        self.derived.timers.update(|| self.key.to_key(), data);
     }
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.

@@ -32,7 +32,7 @@ pub(super) struct Dropped {
     /// The epoch in which it was dropped.
     epoch: Epoch,
     /// The first checkpoint after the drop. None until that checkpoint begins.
-    cut: Option<u64>,
+    checkpoint: Option<u64>,
 }
 
 impl Retained {
@@ -43,7 +43,7 @@ impl Retained {
             version,
             data: data.into(),
             epoch,
-            cut: None,
+            checkpoint: None,
         };
         self.bytes += dropped.bytes();
         self.records.push_back(dropped);
@@ -54,15 +54,15 @@ impl Retained {
 
     /// Records that checkpoint `number` begins. The other disks have all records that were dropped
     /// before checkpoint `released`.
-    pub(super) fn begin_cut(&mut self, (number, released): (u64, u64)) {
+    pub(super) fn begin_checkpoint(&mut self, (number, released): (u64, u64)) {
         let latest = self.records.iter_mut().rev();
         latest
-            .take_while(|it| it.cut.is_none())
-            .for_each(|it| it.cut = Some(number));
+            .take_while(|it| it.checkpoint.is_none())
+            .for_each(|it| it.checkpoint = Some(number));
         while self
             .records
             .front()
-            .is_some_and(|it| it.cut <= Some(released))
+            .is_some_and(|it| it.checkpoint <= Some(released))
         {
             self.forget_oldest();
         }

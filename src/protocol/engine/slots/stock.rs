@@ -12,13 +12,13 @@ use crate::protocol::types::{Epoch, Key, Kind};
 
 /// The ownerless records that a disk holds for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Stock {
+pub struct RecoveredRecords {
     inventory: Inventory,
     /// Whether the slots that the shard has in memory are outdated.
     replaces_memory: bool,
 }
 
-impl Stock {
+impl RecoveredRecords {
     /// Adds a record, replacing the one that was read from the disk before it.
     pub fn put(&mut self, key: &Key, gen_: Epoch, ver: u64, data: &[u8]) {
         let rec = Rec::without_owner(gen_, ver, data);

@@ -270,7 +270,7 @@ impl Sweeper<'_> {
     fn look_at(&mut self, place: usize) -> Option<(Key, Need)> {
         self.inventory.adapt_once(place, |key, slot| {
             let (fit, is_surplus) = fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
-            self.blanks.note(key, slot);
+            self.blanks.mark(key, slot);
             if is_surplus {
                 self.sweep.surplus.push_back(key.clone());
             }

@@ -36,7 +36,7 @@ impl Timers {
     }
 
     /// Indexes the timer in a new state of `key`.
-    pub(crate) fn note(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
+    pub(crate) fn update(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
         let due = due(snapshot);
         if due.is_none() && self.is_empty() {
             return;
@@ -108,13 +108,13 @@ mod tests {
         // A change of the state leaves the check time of an unchanged timer as it was. A new timer
         // resets it.
         for (due, at) in [(9, 9), (9, 8), (10, 10)] {
-            timers.note(|| a.clone(), &[2, 3, due, 1, 0, 0]);
+            timers.update(|| a.clone(), &[2, 3, due, 1, 0, 0]);
             assert_eq!(timers.later(7, 9), [(at, a.clone())]);
             timers.set(a, Some(8));
         }
         timers.set(a, Some(7));
         // A snapshot without a timer removes the key from the index.
-        timers.note(|| b.clone(), &[1, 1, 7]);
+        timers.update(|| b.clone(), &[1, 1, 7]);
         assert_eq!(timers.due(7, 9), slice::from_ref(a));
         timers.set(a, None);
         assert!(timers.is_empty() && timers.due(u64::MAX, 9).is_empty());

@@ -185,13 +185,13 @@ fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
     let mut shard = with_requests_at_b(&numbers);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     let mut tried = BTreeSet::new();
-    let mut note = |effects: &[Effect]| {
+    let mut record = |effects: &[Effect]| {
         let ids = forwards(effects).into_iter().map(|(.., r)| r.id);
         tried.extend(ids);
         tried.len()
     };
-    assert_eq!(note(&calm(&mut shard, &["a@h", "c@h", "d@h"])), 1);
-    let mut counts = (0..10).map(|_| note(&shard.step(Input::Tick)));
+    assert_eq!(record(&calm(&mut shard, &["a@h", "c@h", "d@h"])), 1);
+    let mut counts = (0..10).map(|_| record(&shard.step(Input::Tick)));
     let before_last = counts.by_ref().take(9).last();
     assert!(before_last < Some(5), "first, each is alone");
     assert_eq!(counts.next(), Some(numbers.len()));
@@ -262,7 +262,7 @@ fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
     let mut shard = with_requests_at_b(&[7]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     calm(&mut shard, &["a@h", "c@h", "d@h"]);
-    shard.engine.note_leavers(vec![id("a@h")]);
+    shard.engine.record_leavers(vec![id("a@h")]);
     install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
     let effects = calm(&mut shard, &["c@h", "d@h"]);
     let [("c@h", _, request)] = forwards(&effects)[..] else {
@@ -276,7 +276,7 @@ fn a_timer_is_no_suspect_after_proper_leaves() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
     let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
     for (epoch, gone) in [(2, 1), (3, 2)] {
-        shard.engine.note_leavers(vec![id(names[gone - 1])]);
+        shard.engine.record_leavers(vec![id(names[gone - 1])]);
         install(&mut shard, epoch, &names[gone..]);
         shard.done_by(&["b@h", "d@h"]);
     }

@@ -187,7 +187,7 @@ fn a_newcomer_that_a_member_cannot_reach_stays_outside_and_stops_nobody() {
         assert_eq!(net.status(3), Status::Joining);
         assert_eq!(net.sims[3].node.waiting_for(), [name(2)], "it knows why");
         assert_eq!(net.answer(7), Some(Err(Failure::Waits(vec![name(2)]))));
-        net.cut.clear();
+        net.partitions.clear();
         net.until(6_000, "it joins when the link exists", |net| {
             net.serving(&[0, 1, 2, 3])
         });
@@ -223,7 +223,7 @@ fn a_node_voted_out_for_a_broken_link_comes_back_when_the_link_exists() {
         net.step();
         assert!(net.serving(&[0, 1, 2]), "at {}", net.now);
     }
-    net.cut.clear();
+    net.partitions.clear();
     net.until(12_000, "it is back", |net| net.serving(&[0, 1, 2, 3]));
 }
 

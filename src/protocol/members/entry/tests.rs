@@ -7,7 +7,7 @@ fn two_evicted_at_once_come_back_to_the_cluster_and_found_none_of_their_own() {
     let mut net = Net::cluster(5);
     net.isolate(&[3, 4], &[0, 1, 2]);
     net.until(5_000, "an eviction", |net| net.serving(&[0, 1, 2]));
-    net.cut.clear();
+    net.partitions.clear();
     net.until(6_000, "five again", |net| net.serving(&[0, 1, 2, 3, 4]));
     assert_eq!(
         net.sims[3].node.view().cluster,

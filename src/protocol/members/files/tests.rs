@@ -22,7 +22,7 @@ fn a_restarted_node_finds_whom_it_knows_from_its_file() {
         (net.status(0), net.status(1)),
         (Status::Joining, Status::Joining)
     );
-    net.cut.clear();
+    net.partitions.clear();
     net.until(8_000, "all are back", |net| net.serving(&[0, 1, 2]));
 }
 

@@ -257,7 +257,7 @@ fn whoever_left_for_good_is_not_wanted_back_even_if_a_member_did_not_hear_it() {
             .for_each(|place| net.isolate(&[0], &[*place]));
         net.until(4_000, "the leave", |net| net.answer(9).is_some());
         net.until(4_000, "the others go on", |net| net.serving(&[1, 2, 3]));
-        net.cut.clear();
+        net.partitions.clear();
         replace(&mut net, &[0], &[4]);
         net.run(20_000);
         assert_eq!(net.status(0), Status::Joining, "{unheard:?}");

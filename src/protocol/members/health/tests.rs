@@ -34,7 +34,7 @@ fn a_broken_link_costs_one_of_its_ends() {
             pairs.iter().any(|p| net.serving(p) && *p != [a, b])
         });
         // After the partition has healed, all three form one cluster again.
-        net.cut.clear();
+        net.partitions.clear();
         net.until(6_000, "three again", |net| net.serving(&[0, 1, 2]));
     }
 }

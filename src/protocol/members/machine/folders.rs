@@ -1,7 +1,7 @@
 //! Drives the durability rules, and carries out the cold start decisions of `restore.rs`.
 
 use super::Members;
-use crate::protocol::disks::{self, Absence, Ending, Folder, Note};
+use crate::protocol::disks::{self, Absence, Ending, Manifest, StoreInfo};
 use crate::protocol::members::admission::twin_of;
 use crate::protocol::members::interface::{Effect, Wait};
 use crate::protocol::members::messages::Role;
@@ -12,32 +12,32 @@ use crate::protocol::view::View;
 impl Members {
     /// The nodes that this node waits for because of a store, and why.
     pub fn waits(&self) -> Vec<(NodeName, Wait)> {
-        let (facts, folders) = (&self.facts, self.folders());
-        let twins = folders.twins().filter(|_| facts.view.members.len() == 1);
-        let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), Wait::HasSameFolder)));
+        let (facts, stores) = (&self.facts, self.stores());
+        let twins = stores.twins().filter(|_| facts.view.members.len() == 1);
+        let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), Wait::HasSameStore)));
         if let Role::Follows(leader) = &facts.role {
             let view = self.greetings.of(leader).and_then(|it| it.view.as_ref());
             let twin = view.and_then(|view| twin_of(&facts.me, view));
             let twin = twin.filter(|twin| facts.links.contains(&twin.id));
             return match twin {
-                Some(twin) => vec![(twin.id.name.clone(), Wait::HasSameFolder)],
+                Some(twin) => vec![(twin.id.name.clone(), Wait::HasSameStore)],
                 None => waits,
             };
         }
         let wait = |(life, why): (NodeId, Absence)| {
             // A member that is still reading its store may have shown nothing yet, or only what it
             // had before it joined.
-            let reads = facts.view.waits() && folders.reading().any(|id| id.name == life.name);
+            let reads = facts.view.waits() && stores.reading().any(|id| id.name == life.name);
             let wait = match why {
                 _ if reads && facts.links.has_name(&life.name) => Wait::Reads,
-                _ if folders.is_foreign(&life.name) => Wait::IsForeign,
+                _ if stores.is_foreign(&life.name) => Wait::IsForeign,
                 why => Wait::Absent(why),
             };
             (life.name, wait)
         };
         waits.extend(self.awaited().into_iter().map(wait));
         if waits.is_empty() && facts.view.waits() {
-            waits.extend(folders.reading().map(|id| (id.name.clone(), Wait::Reads)));
+            waits.extend(stores.reading().map(|id| (id.name.clone(), Wait::Reads)));
         }
         waits.sort_by(|a, b| a.0.cmp(&b.0));
         waits.dedup_by(|later, first| later.0 == first.0);
@@ -50,16 +50,16 @@ impl Members {
     }
 
     /// The manifest for the next checkpoint. None unless this incarnation is writing checkpoints.
-    pub fn note(&self) -> Option<&Note> {
+    pub fn manifest(&self) -> Option<&Manifest> {
         self.disks
-            .folder()
+            .store()
             .filter(|it| it.has_memory)
-            .map(Folder::note)
+            .map(StoreInfo::manifest)
     }
 
     /// Runs the durability rules, and pings the members that need an update at once.
     pub(super) fn drive_disks(&mut self, out: &mut Vec<Effect>) {
-        self.disks.note_losses(self.losses.reports());
+        self.disks.record_losses(self.losses.reports());
         let mut effects = Vec::new();
         let untold = self
             .disks
@@ -71,7 +71,7 @@ impl Members {
         {
             self.pinger().ping(id, out);
         }
-        self.note_records();
+        self.update_has_records();
         // No farewell is sent in a full shutdown: the others would treat it as a loss, and start
         // moving copies.
         if effects.contains(&disks::Effect::End(Ending::Together)) {
@@ -86,7 +86,7 @@ impl Members {
         let (facts, mut effects) = (&self.facts, Vec::new());
         self.disks
             .install(facts.now, &facts.me.id, &facts.view, &mut effects);
-        self.restore.install(&facts.view, self.disks.folder());
+        self.restore.install(&facts.view, self.disks.store());
         out.extend(effects.into_iter().map(Effect::Disk));
     }
 
@@ -94,10 +94,11 @@ impl Members {
     /// timeout has expired.
     pub(super) fn end_waits(&mut self, out: &mut Vec<Effect>) {
         let mut restore = std::mem::take(&mut self.restore);
-        let replaced = restore.replaced(self.folders(), &self.health);
+        let replaced = restore.replaced(self.stores(), &self.health);
         let members = self.facts.view.members.len();
-        let are_all_there = self.roll_call.is_by_number() && members >= self.roll_call.begin_with();
-        let given_up = restore.give_up(self.folders(), are_all_there, self.unmet());
+        let are_all_there =
+            self.bootstrap_state.is_by_number() && members >= self.bootstrap_state.begin_with();
+        let given_up = restore.give_up(self.stores(), are_all_there, self.unmet());
         self.restore = restore;
         let given_up = given_up
             .iter()
@@ -115,14 +116,14 @@ impl Members {
     /// Splits the names of a `forget` into the incarnations whose stores are no longer awaited, and
     /// the names that are declared dead. A node that runs without its store is not dead.
     pub(super) fn split_forget(&self, names: &[NodeName]) -> (Vec<NodeId>, Vec<NodeName>) {
-        let (folders, facts) = (self.folders(), &self.facts);
+        let (stores, facts) = (self.stores(), &self.facts);
         let awaited = self.awaited();
         let is_only_awaited = |name: &&NodeName| {
             let runs = facts.links.has_name(name) || **name == facts.me.id.name;
             let is_known = self.contacts.last_life(name).is_some();
             awaited.iter().any(|(life, _)| life.name == **name) && (runs || !is_known)
         };
-        let lives = names.iter().flat_map(|it| restore::lives_of(folders, it));
+        let lives = names.iter().flat_map(|it| restore::lives_of(stores, it));
         let dead = names.iter().filter(|name| !is_only_awaited(name));
         (lives.collect(), dead.cloned().collect())
     }
@@ -133,14 +134,14 @@ impl Members {
         let shown = self
             .greetings
             .of(&joiner.id)
-            .and_then(|it| it.folder.as_deref());
+            .and_then(|it| it.store.as_deref());
         if view.waits() || outages::is_missed(&view, joiner, shown) {
             return view.waiting();
         }
-        let Some(folder) = shown.filter(|it| it.found.has_records) else {
+        let Some(store) = shown.filter(|it| it.found.has_records) else {
             return view;
         };
-        if view.tracks_losses() && folder.note().is_ahead_of(&view) {
+        if view.tracks_losses() && store.manifest().is_ahead_of(&view) {
             view.report_loss((view.epoch, vec![joiner.id.clone()]));
         }
         // A node of an earlier release keeps its records only after a possible loss.
@@ -151,15 +152,15 @@ impl Members {
     }
 
     /// Records in the facts which cluster's records the store has.
-    pub(super) fn note_records(&mut self) {
-        let found = self.disks.folder().map(|folder| &folder.found);
+    pub(super) fn update_has_records(&mut self) {
+        let found = self.disks.store().map(|store| &store.found);
         let found = found.filter(|found| found.has_records);
-        self.facts.has_records_of = found.and_then(|found| Some(found.note.mark()?.cluster));
+        self.facts.has_records_of = found.and_then(|found| Some(found.manifest.mark()?.cluster));
     }
 
     /// The incarnations whose stores the whole cluster waits for, or else some of its keys.
     fn awaited(&self) -> Vec<(NodeId, Absence)> {
-        let mut awaited = self.restore.awaited(self.folders());
+        let mut awaited = self.restore.awaited(self.stores());
         if !self.facts.view.waits() {
             awaited.extend(outages::awaited(&self.facts.view));
         }

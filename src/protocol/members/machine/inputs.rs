@@ -214,7 +214,7 @@ impl Members {
             contacts.forget_unlisted(&self.greetings);
         }
         if facts.synced && self.serving.until() > facts.now {
-            contacts.forget_absent(facts, &self.greetings, self.roll_call.is_by_number());
+            contacts.forget_absent(facts, &self.greetings, self.bootstrap_state.is_by_number());
         }
     }
 

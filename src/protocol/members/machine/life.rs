@@ -4,7 +4,7 @@
 use super::{Evicted, Members};
 use crate::protocol::defect::Defect;
 use crate::protocol::members::entry;
-use crate::protocol::members::everybody::RollCall;
+use crate::protocol::members::everybody::BootstrapState;
 use crate::protocol::members::facts::Facts;
 use crate::protocol::members::files;
 use crate::protocol::members::foreign::Clusters;
@@ -18,7 +18,7 @@ use crate::protocol::types::{ClusterId, Epoch, Millis, NodeId};
 use crate::protocol::view::View;
 
 /// The timeout for the last checkpoint of an evicted node.
-const LAST_CUT_MAX: Millis = Millis(1_000);
+const LAST_CHECKPOINT_TIMEOUT: Millis = Millis(1_000);
 
 impl Members {
     /// Decides whether this node follows a leader, starts over or bootstraps a cluster, and sends
@@ -40,7 +40,7 @@ impl Members {
             }
         }
         let asked = self.everybody().to_invite();
-        self.roll_call.invite(asked, self.facts.planted);
+        self.bootstrap_state.invite(asked, self.facts.planted);
         self.found(out);
         self.greet(out);
         self.connects
@@ -98,9 +98,15 @@ impl Members {
         if self.evicted.is_some() {
             return;
         }
-        let (view, until) = (view.clone(), self.facts.now + LAST_CUT_MAX);
+        let (view, until) = (view.clone(), self.facts.now + LAST_CHECKPOINT_TIMEOUT);
         match self.disks.flush() {
-            Some(cut) => self.evicted = Some(Evicted { view, cut, until }),
+            Some(checkpoint) => {
+                self.evicted = Some(Evicted {
+                    view,
+                    checkpoint,
+                    until,
+                })
+            }
             None => self.start_over(&view, out),
         }
     }
@@ -109,7 +115,7 @@ impl Members {
     /// timed out.
     pub(super) fn drive_eviction(&mut self, out: &mut Vec<Effect>) {
         let is_over =
-            |it: &mut Evicted| self.disks.has_written(it.cut) || self.facts.now >= it.until;
+            |it: &mut Evicted| self.disks.has_written(it.checkpoint) || self.facts.now >= it.until;
         if let Some(evicted) = self.evicted.take_if(is_over) {
             self.start_over(&evicted.view, out);
         }
@@ -132,7 +138,7 @@ impl Members {
         let prospects = Prospects {
             leased_until: self.serving.until(),
             has_joiner: joiner.is_some(),
-            expects_others: self.roll_call.is_by_number()
+            expects_others: self.bootstrap_state.is_by_number()
                 || self.everybody().to_ask().next().is_some(),
         };
         if let Some(leave) = self.leave.take_if(|leave| leave.poll(facts, &prospects)) {
@@ -163,21 +169,21 @@ impl Members {
     pub(super) fn greeting(&self) -> Greeting {
         let (facts, contacts) = (&self.facts, &self.contacts);
         let is_needed = facts.role != Role::Member || facts.view.waits();
-        let folder = self.disks.folder().filter(|_| is_needed);
+        let store = self.disks.store().filter(|_| is_needed);
         Greeting {
             serial: 0,
             role: facts.role.clone(),
             view: (facts.role == Role::Member).then(|| facts.view.clone()),
             latest: contacts.latest(),
             leads: self.everybody().is_led_by_me(),
-            invites: self.roll_call.number().unwrap_or(0),
+            invites: self.bootstrap_state.number().unwrap_or(0),
             seen: self.greetings.invitations(),
             known: contacts.known().cloned().collect(),
             forgotten: contacts.forgotten().collect(),
             wants: self.clusters().wanted().cloned().collect(),
             refuses: self.losses.refusing(),
             listed: Some(contacts.listed(&facts.me.id.name).cloned().collect()),
-            folder: folder.map(|folder| Box::new(folder.clone())),
+            store: store.map(|store| Box::new(store.clone())),
             unawaited: self.restore.unawaited(),
         }
     }
@@ -225,13 +231,13 @@ impl Members {
         }
         let latest = entry::former_cluster(facts, &self.contacts, &self.greetings);
         let former = latest.map(|latest| latest.epoch);
-        let has_folders = latest.is_some_and(|it| !self.folders().roll_for(it.cluster).is_empty());
-        if !has_folders && self.losses.refuse_founding(facts, former) {
+        let has_stores = latest.is_some_and(|it| !self.stores().plan_for(it.cluster).is_empty());
+        if !has_stores && self.losses.refuse_founding(facts, former) {
             return;
         }
         let view = entry::founding_view(facts, latest, &mut self.dice);
         self.facts.role = Role::Member;
-        if has_folders {
+        if has_stores {
             self.facts.view = view.waiting();
             self.install_disks(out);
         } else {
@@ -258,14 +264,14 @@ impl Members {
             joined: old.joined,
             has_records_of: old.has_records_of,
             planted: old.planted,
-            ..Facts::new(me, ClusterId(self.dice.roll()), old.terms.started())
+            ..Facts::new(me, ClusterId(self.dice.next_u64()), old.terms.started())
         };
         // Only the fields named here outlive an incarnation.
         *self = Self {
             heartbeat: self.heartbeat.next_life(),
             losses: std::mem::take(&mut self.losses).into_next_life(),
             contacts: std::mem::take(&mut self.contacts).into_next_life(facts.now),
-            roll_call: RollCall::new(self.roll_call.begin_with()),
+            bootstrap_state: BootstrapState::new(self.bootstrap_state.begin_with()),
             entry: self.entry.next_life(),
             connects: std::mem::take(&mut self.connects),
             disks,

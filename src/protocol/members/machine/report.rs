@@ -29,7 +29,7 @@ impl Members {
     pub fn pace(&self) -> Millis {
         let heartbeat = self.facts.timings().heartbeat.0;
         let pace = Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1));
-        self.disks.folder().map_or(pace, |_| pace.min(disks::PACE))
+        self.disks.store().map_or(pace, |_| pace.min(disks::PACE))
     }
 
     /// What this node is doing.
@@ -45,7 +45,7 @@ impl Members {
         };
         if self.stopped || self.leave.is_some() {
             Status::Leaving
-        } else if self.refuses_loss() || leader_refuses() || self.restore.refuses(self.folders()) {
+        } else if self.refuses_loss() || leader_refuses() || self.restore.refuses(self.stores()) {
             Status::Refusing
         } else if self.facts.view.waits()
             || looks
@@ -75,7 +75,7 @@ impl Members {
     /// The number of nodes that bootstrap needs and the number present, while too few are present.
     pub fn begins_later(&self) -> Option<(usize, usize)> {
         let missing = Some(self.everybody().too_few()).filter(|missing| *missing > 0)?;
-        let needed = self.roll_call.begin_with();
+        let needed = self.bootstrap_state.begin_with();
         Some((needed, needed - missing))
     }
 

@@ -62,7 +62,7 @@ fn loss_and_reordering_delay_but_do_not_confuse() {
         net.run(4_000);
         net.isolate(&[(gone + 1) % 5], &[(gone + 2) % 5, (gone + 3) % 5]);
         net.run(6_000);
-        net.cut.clear();
+        net.partitions.clear();
         net.loss_percent = 0;
         net.until(20_000, "all recover", |net| net.serving(&[0, 1, 2, 3, 4]));
     }

@@ -23,7 +23,7 @@ impl Members {
         if self.disks.stops_all() {
             return;
         }
-        let restored = self.restore.next_view(self.folders(), self.dice.seed());
+        let restored = self.restore.next_view(self.stores(), self.dice.seed());
         let (facts, health) = (&self.facts, &self.health);
         let joiner = self
             .admission
@@ -35,7 +35,7 @@ impl Members {
         // Without a barrier there is no base view to wait for. The newcomer keeps its previous
         // store until there is one.
         let may_replace_store = have_all.is_some() || facts.needs_room();
-        let joiner = joiner.filter(|it| it.folder.is_none() || may_replace_store);
+        let joiner = joiner.filter(|it| it.store.is_none() || may_replace_store);
         let is_durable = facts.synced && have_all.is_some();
         let recovered = self
             .outages
@@ -54,7 +54,7 @@ impl Members {
                 .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
         };
         let wish = self.wishes.choose(facts, health, &needs).map(|wish| {
-            let mut view = self.losses.judge(facts, health, wish.view, self.note());
+            let mut view = self.losses.judge(facts, health, wish.view, self.manifest());
             if facts.synced {
                 view.set_vanished(Vec::new());
             }
@@ -182,11 +182,11 @@ impl Members {
         // Persist before anything is sent: this node's next process must know the members of this
         // view.
         files::remember(facts, &self.contacts, out);
-        if let (Toll::Restored(_), Some(folder)) = (&toll, self.disks.folder())
-            && folder.note().is_of(facts.view.cluster)
+        if let (Toll::Restored(_), Some(store)) = (&toll, self.disks.store())
+            && store.manifest().is_of(facts.view.cluster)
             && !facts.view.tracks_losses()
         {
-            self.losses.recall(&folder.note().losses, out);
+            self.losses.recall(&store.manifest().losses, out);
         }
         self.install_disks(out);
         let facts = &self.facts;

@@ -13,7 +13,7 @@ fn a_node_evicted_while_alive_comes_back_as_a_new_life() {
         [0, 1, 2],
         "it keeps its state until it learns of its eviction"
     );
-    net.cut.clear();
+    net.partitions.clear();
     net.until(3_000, "three again", |net| net.serving(&[0, 1, 2]));
     assert_eq!(net.sims[2].node.me().id.incarnation, 2);
 }

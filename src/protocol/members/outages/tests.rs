@@ -1,8 +1,8 @@
 //! Tests how members with stores open and end an outage. Of five members, d and e go missing.
 
-use crate::protocol::disks::{self, Folder, Found, Note};
+use crate::protocol::disks::{self, Found, Manifest, StoreInfo};
 use crate::protocol::members::tests::*;
-use crate::protocol::types::FolderId;
+use crate::protocol::types::StoreId;
 
 /// The timeout of these nodes for one missing store when the others have all the data.
 const MINUTE: u64 = 4_000;
@@ -62,11 +62,11 @@ impl Cluster {
     }
 
     fn give_store(&mut self, place: usize) {
-        let folder = Folder::new(FolderId(place as u64 + 1), self.stores[place].clone());
+        let store_info = StoreInfo::new(StoreId(place as u64 + 1), self.stores[place].clone());
         let node = &mut self.net.sims[place].node;
         *node = node
             .clone()
-            .with_folder(folder)
+            .with_store(store_info)
             .with_patience(Millis(MINUTE));
     }
 
@@ -134,13 +134,13 @@ impl Cluster {
         let store = &mut self.stores[place];
         let answer = match order {
             disks::Effect::Read => disks::Input::Read(Some(Box::new(store.clone()))),
-            disks::Effect::Cut(cut) => {
-                let written = cut.written(false, false);
-                store.note.clone_from(&written.note);
+            disks::Effect::Checkpoint(checkpoint) => {
+                let written = checkpoint.written(false, false);
+                store.manifest.clone_from(&written.manifest);
                 disks::Input::Written(Box::new(written))
             }
-            disks::Effect::Clear { note, .. } => {
-                (store.note, store.has_records) = (*note, true);
+            disks::Effect::Clear { manifest, .. } => {
+                (store.manifest, store.has_records) = (*manifest, true);
                 return;
             }
             _ => return,
@@ -184,20 +184,20 @@ fn no_outage_opens_while_an_earlier_member_may_have_the_only_durable_copy() {
     let ids = Vec::from_iter(all.ids().cloned());
     let four = all.next(&ids[2..D], None, &[]);
     let next = four.next(&ids[D..], None, &[]);
-    let open = |note: &Note| {
+    let open = |manifest: &Manifest| {
         super::open(
             &next,
             (four.epoch, &[four.ranking()]),
             ids[D..].iter(),
-            note,
+            manifest,
         )
     };
-    let mut note = Note::default();
-    note.enter(&all);
-    note.enter(&four);
-    assert_eq!(open(&note), None);
-    note.settle();
-    assert!(open(&note).is_some());
+    let mut manifest = Manifest::default();
+    manifest.enter(&all);
+    manifest.enter(&four);
+    assert_eq!(open(&manifest), None);
+    manifest.settle();
+    assert!(open(&manifest).is_some());
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn the_option_of_an_operator_ends_the_outage_in_its_time_and_keeps_the_alarm() {
 }
 
 #[test]
-fn a_newcomer_that_has_vanished_before_its_first_cut_brings_back_all_that_it_had() {
+fn a_newcomer_that_has_vanished_before_its_first_checkpoint_brings_back_all_that_it_had() {
     let mut cluster = Cluster::in_outage_after_a_join(E);
     assert!(cluster.has_outage());
     cluster.start(D);

@@ -12,14 +12,14 @@ fn a_node_alone_serves_nobody() {
 }
 
 #[test]
-fn a_minority_suspends_and_goes_on_after_a_short_cut() {
+fn a_minority_suspends_and_continues_after_a_short_partition() {
     let mut net = Net::cluster(3);
     let epoch = net.sims[0].node.view().epoch;
     net.isolate(&[2], &[0, 1]);
     net.run(1_300);
     assert_eq!(net.status(2), Status::Suspended);
     assert_eq!(net.status(0), Status::Serving);
-    net.cut.clear();
+    net.partitions.clear();
     net.until(500, "three again", |net| net.serving(&[0, 1, 2]));
     assert_eq!(net.sims[0].node.view().epoch, epoch, "nobody was evicted");
 }

@@ -42,7 +42,7 @@ impl Alone {
         self.serials += 1;
         let (me, serial) = (self.node.me().id.clone(), self.serials);
         let greeting = Greeting {
-            folder: None,
+            store: None,
             unawaited: Vec::new(),
             serial,
             role,
@@ -91,7 +91,7 @@ impl Alone {
 /// The hello of a node that knows no other node.
 pub(crate) fn said(role: Role) -> Greeting {
     Greeting {
-        folder: None,
+        store: None,
         unawaited: Vec::new(),
         serial: 1,
         role,

@@ -34,7 +34,7 @@ pub(crate) struct Net {
     pub(crate) sims: Vec<Sim>,
     pub(crate) links: BTreeSet<Pair>,
     /// The partitioned pairs of nodes: every packet between them is lost.
-    pub(crate) cut: BTreeSet<Pair>,
+    pub(crate) partitions: BTreeSet<Pair>,
     /// The pairs of places in which the first cannot dial the second.
     pub(crate) undialled: BTreeSet<(usize, usize)>,
     /// The percentage of messages that are lost.
@@ -68,7 +68,7 @@ impl Net {
             now: 10_000,
             sims: Vec::new(),
             links: BTreeSet::new(),
-            cut: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             undialled: BTreeSet::new(),
             loss_percent: 0,
             dice: 7,
@@ -274,7 +274,7 @@ impl Net {
 
     pub(crate) fn link(&mut self, a: usize, b: usize) {
         let up = |s: &Sim| s.running && !s.stopped;
-        if a == b || self.cut.contains(&pair(a, b)) || self.links.contains(&pair(a, b)) {
+        if a == b || self.partitions.contains(&pair(a, b)) || self.links.contains(&pair(a, b)) {
             return;
         }
         if !self.sims.get(b).is_some_and(up) || !up(&self.sims[a]) {
@@ -298,7 +298,7 @@ impl Net {
                     refused,
                 },
             );
-            if !self.cut.contains(&pair(a, b)) {
+            if !self.partitions.contains(&pair(a, b)) {
                 self.input(
                     b,
                     Input::LinkDown {
@@ -322,12 +322,12 @@ impl Net {
     pub(crate) fn power_off(&mut self, place: usize) {
         self.sims[place].running = false;
         for peer in 0..self.sims.len() {
-            self.cut.insert(pair(place, peer));
+            self.partitions.insert(pair(place, peer));
         }
     }
 
     pub(crate) fn restart(&mut self, place: usize, incarnation: u64) {
-        self.cut.retain(|(a, b)| *a != place && *b != place);
+        self.partitions.retain(|(a, b)| *a != place && *b != place);
         for peer in 0..self.sims.len() {
             self.unlink(peer, place, false);
         }
@@ -335,7 +335,7 @@ impl Net {
     }
 
     pub(crate) fn isolate(&mut self, side: &[usize], other: &[usize]) {
-        self.cut
+        self.partitions
             .extend(side.iter().flat_map(|a| other.iter().map(|b| pair(*a, *b))));
     }
 
@@ -372,7 +372,7 @@ impl Net {
         let (Some(a), Some(b)) = (self.place(&from), self.place(&to)) else {
             return;
         };
-        if self.links.contains(&pair(a, b)) && !self.cut.contains(&pair(a, b)) {
+        if self.links.contains(&pair(a, b)) && !self.partitions.contains(&pair(a, b)) {
             self.input(b, Input::Message { from, msg });
         }
     }

@@ -9,7 +9,7 @@ fn an_even_split_suspends_both_sides_and_heals_without_eviction() {
     net.isolate(&[0, 1], &[2, 3]);
     net.run(10_000);
     assert!((0..4).all(|p| net.status(p) == Status::Suspended));
-    net.cut.clear();
+    net.partitions.clear();
     net.until(3_000, "four again", |net| net.serving(&[0, 1, 2, 3]));
     assert_eq!(net.sims[0].node.view().epoch, epoch);
 }

@@ -24,12 +24,12 @@ impl Driver {
                 self.nodes.kill(&node);
                 self.take_news();
             }
-            (Fault::Cut, _) if self.may_lose(&node) => {
+            (Fault::Partition, _) if self.may_lose(&node) => {
                 self.story.mark(format!(
                     "{} is partitioned, with all that has no backup yet",
                     node.name
                 ));
-                self.nodes.cut(&node);
+                self.nodes.partition(&node);
             }
             (_, None) => {}
             (Fault::Rest, Some(gen_)) => {
