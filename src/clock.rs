@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_shown_as_everybody_writes_them() {
+    fn times_are_formatted_as_rfc_3339() {
         for second in [0, 951_782_399, 951_782_400, 1_797_883_721, 4_107_542_400] {
             let expected = jiff::Timestamp::from_second(second).expect("a time");
             let shown = Utc(second as u64 * 1_000 + 999).to_string();

@@ -46,7 +46,7 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
         .serialize(&mut serializer)
         .map_err(|error| format!("it cannot be serialized: {error}"))?;
     // Each level takes at least one byte.
-    if to.len() - from > DEPTH_MAX && !is_sound(&to[from..]) {
+    if to.len() - from > DEPTH_MAX && !is_valid(&to[from..]) {
         return Err(format!("it has more than {DEPTH_MAX} levels of nesting"));
     }
     Ok(())
@@ -84,7 +84,7 @@ fn is_other<T: Serialize>(one: &T, other: &T) -> bool {
 
 /// Deserializes a value. Trailing bytes are an error.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    if !is_sound(bytes) {
+    if !is_valid(bytes) {
         return Err("it is truncated, has bytes left over, or is nested too deeply".to_owned());
     }
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
@@ -269,7 +269,7 @@ impl postcard::ser_flavors::Flavor for Histogram {
 
 /// Whether these bytes are exactly one value that is not nested too deeply. rmp-serde does not
 /// check this: it ignores trailing bytes, and nested enums overflow its stack.
-fn is_sound(bytes: &[u8]) -> bool {
+fn is_valid(bytes: &[u8]) -> bool {
     after_value(bytes).is_some_and(<[u8]>::is_empty)
 }
 
@@ -450,14 +450,14 @@ mod tests {
     #[test]
     fn what_is_not_read_back_as_it_was_is_found_beside_unknown_fields() {
         let value = serde_json::json!({"a": [1, -2, 2.5, true], "b": null});
-        for (odd, is_sound) in [(Some(Some(1)), true), (None, true), (Some(None), false)] {
+        for (odd, is_valid) in [(Some(Some(1)), true), (None, true), (Some(None), false)] {
             let state = Flat {
                 odd,
                 names: (0..20).map(|n| (n.to_string(), 0.1)).collect(),
                 unknown: [("later".to_owned(), value.clone())].into(),
             };
             let written = write_state(0, &state).expect("it is written");
-            assert_eq!(check_state(0, &state, &written, drop).is_ok(), is_sound);
+            assert_eq!(check_state(0, &state, &written, drop).is_ok(), is_valid);
         }
     }
 

@@ -27,7 +27,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use self::folder::Purpose;
-use self::life::Life;
+use self::life::ShutdownHandle;
 use self::platform::{Platform, Rebalancing};
 use crate::actors::client::{NodeCalls, WeakNodeCalls};
 use crate::actors::hosted::{Hosted, ServerType};
@@ -432,7 +432,7 @@ pub struct Node {
     registry: Option<Registry>,
     door: Arc<OnceLock<Door>>,
     /// Keeps the node running. Only handles hold it.
-    life: Arc<Life>,
+    shutdown: Arc<ShutdownHandle>,
 }
 
 impl fmt::Debug for Node {
@@ -545,7 +545,7 @@ impl Node {
         let recorded = claim.record(addr, id.incarnation, &former);
         let door = Arc::default();
         let node = Self {
-            life: Arc::new(Life::begin(
+            shutdown: Arc::new(ShutdownHandle::begin(
                 Arc::clone(&shared),
                 Some(Arc::clone(&claim)),
                 &platform,
@@ -620,12 +620,12 @@ impl Node {
             off_disk: off_disk(&types),
             ..Member::new(id.clone(), addr.to_string())
         };
-        me.terms.backups = 0;
+        me.cluster_config.backups = 0;
         let (shared, runners) = inside(id, cluster, (config, &platform), types, planted);
         let view = View::alone(cluster, me);
         let door = Arc::default();
         let node = Self {
-            life: Arc::new(Life::begin(
+            shutdown: Arc::new(ShutdownHandle::begin(
                 Arc::clone(&shared),
                 None,
                 &platform,
@@ -648,7 +648,8 @@ impl Node {
             return Ok(node);
         };
         let actor = SoloActor { shared };
-        let actor = Actor::spawn_linked(None, actor, (view, store_info), node.life.root.clone());
+        let actor =
+            Actor::spawn_linked(None, actor, (view, store_info), node.shutdown.root.clone());
         node.shared.members.bind(actor.await.map_err(failed)?.0);
         tokio::select! {
             _ = node.wait_for(|view| view.status == Status::Serving) => {}
@@ -682,7 +683,7 @@ impl Node {
             let shared = Arc::clone(&self.shared);
             let runner = Arc::clone(runner);
             let actor = ShardActor { runner, shared };
-            let actor = Actor::spawn_linked(None, actor, view.clone(), self.life.root.clone());
+            let actor = Actor::spawn_linked(None, actor, view.clone(), self.shutdown.root.clone());
             shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
         tokio::spawn(pulse::run(Arc::clone(&self.shared), runners));
@@ -711,14 +712,14 @@ impl Node {
         self.start_shards(machine.view(), runners).await?;
         #[cfg(feature = "ractor_cluster")]
         if let Some(net) = shared.net() {
-            net.watch(self.life.root.clone());
+            net.watch(self.shutdown.root.clone());
         }
         let members = MembersActor {
             shared: Arc::clone(shared),
             claim,
         };
         let arguments = (machine, places);
-        let members = Actor::spawn_linked(None, members, arguments, self.life.root.clone());
+        let members = Actor::spawn_linked(None, members, arguments, self.shutdown.root.clone());
         let (actor, _) = members.await.map_err(failed)?;
         shared.members.bind(actor);
         Ok(())
@@ -737,14 +738,14 @@ impl Node {
         };
         let _ = self.door.set(door);
         // The admin socket has only a weak reference, so that it does not keep the node running.
-        let (life, stopped) = (Arc::downgrade(&self.life), self.life.stopped());
+        let (shutdown, stopped) = (Arc::downgrade(&self.shutdown), self.shutdown.stopped());
         let (shared, addr, registry) = (self.shared.clone(), self.addr, registry.clone());
         let (door, calls) = (Arc::clone(&self.door), Arc::clone(&self.calls));
         tokio::spawn(async move {
             let Some(open) = door.get() else { return };
             let doors = Arc::clone(&door);
             let answer = move |question| -> BoxFuture<'static, Answer> {
-                let Some(life) = life.upgrade() else {
+                let Some(shutdown) = shutdown.upgrade() else {
                     let gone = Err("error: this node is stopping".to_owned());
                     return Box::pin(std::future::ready(gone));
                 };
@@ -754,7 +755,7 @@ impl Node {
                     addr,
                     registry: Some(registry.clone()),
                     door: Arc::clone(&doors),
-                    life,
+                    shutdown,
                 };
                 match node.tell_vitals(&question) {
                     Some(answer) => Box::pin(std::future::ready(answer)),
@@ -1032,7 +1033,7 @@ impl Node {
     /// # Errors
     /// See [`Failure`]. The node has stopped regardless.
     pub async fn leave(&self) -> Result<(), Failure> {
-        self.life.leave();
+        self.shutdown.leave();
         self.left().await
     }
 
@@ -1043,12 +1044,12 @@ impl Node {
     /// # Errors
     /// See [`Failure`]. The node has stopped regardless.
     pub async fn leave_for_good(&self) -> Result<(), Failure> {
-        self.life.leave_for_good();
+        self.shutdown.leave_for_good();
         self.left().await
     }
 
     async fn left(&self) -> Result<(), Failure> {
-        match self.life.stopped().await {
+        match self.shutdown.stopped().await {
             Stopped::Left(result) => result,
             Stopped::Failed(_) => Err(Failure::NotHandedOver),
         }
@@ -1068,7 +1069,7 @@ impl Node {
     /// # }
     /// ```
     pub fn stopped(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (stopped, door) = (self.life.stopped(), Arc::clone(&self.door));
+        let (stopped, door) = (self.shutdown.stopped(), Arc::clone(&self.door));
         async move {
             let why = stopped.await;
             // An attached shell may have sent `leave`, and be waiting for the answer.
@@ -1088,7 +1089,7 @@ impl Node {
     /// If the process continues instead, the node stops its actors in the background. Wait for
     /// [`stopped`](Self::stopped) before you start another node.
     pub fn departed(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (departed, door) = (self.life.departed(), Arc::clone(&self.door));
+        let (departed, door) = (self.shutdown.departed(), Arc::clone(&self.door));
         async move {
             let why = departed.await;
             if let Some(door) = door.get() {
@@ -1107,7 +1108,7 @@ impl Node {
             net.crash().await;
         }
         self.shared.fail("a test has killed it".to_owned());
-        self.life.stopped().await;
+        self.shutdown.stopped().await;
     }
 
     /// Whether the cluster's cookie has this secret.

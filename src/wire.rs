@@ -18,7 +18,7 @@
 //! **A new field** comes last in its struct, and may be omitted: `protocol/growing.rs` shows how.
 //! Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes store
 //! or forward such a struct without losing anything. A type that they forward without a `later` (a
-//! `NodeId`, the `Terms`, a dedup window) gets no new field: put the field next to it.
+//! `NodeId`, the `ClusterConfig`, a dedup window) gets no new field: put the field next to it.
 //!
 //! **A new variant** comes last in its enum, but before a variant that serde skips. Old nodes do
 //! not know it:

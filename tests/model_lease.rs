@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::lease::Lease;
-use statekeeper::protocol::types::{ClusterId, Member, Millis, NodeId, Terms};
+use statekeeper::protocol::types::{ClusterConfig, ClusterId, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -163,25 +163,25 @@ fn place(id: &NodeId) -> Place {
     usize::from(id.name.as_str().as_bytes()[0] - b'a')
 }
 
-fn terms((lease, promise): (u64, u64)) -> Terms {
-    Terms {
+fn cluster_config((lease, promise): (u64, u64)) -> ClusterConfig {
+    ClusterConfig {
         lease: Millis(lease * TICK.0),
         promise: Millis(promise * TICK.0),
-        ..Terms::default()
+        ..ClusterConfig::default()
     }
 }
 
 impl Config {
     /// The next view if the members adopt the new cluster config. It changes nothing else, and
     /// comes once all have installed the last view.
-    fn with_other_terms(&self, state: &State) -> Option<View> {
+    fn with_new_config(&self, state: &State) -> Option<View> {
         let last = state.views.len() - 1;
         let view = &state.views[last];
         let installed = |at: Place| state.nodes.get(&at).is_some_and(|node| node.epoch == last);
-        let terms = terms(self.others?);
-        let may = terms != view.terms && view.ids().map(place).all(installed);
+        let cluster_config = cluster_config(self.others?);
+        let may = cluster_config != view.cluster_config && view.ids().map(place).all(installed);
         may.then(|| View {
-            terms,
+            cluster_config,
             ..view.next(&[], None, &[])
         })
     }
@@ -223,7 +223,7 @@ impl Model for Config {
         let members = self.members.iter().map(|p| member(*p)).collect();
         let view = View {
             members,
-            terms: terms((self.lease, self.promise)),
+            cluster_config: cluster_config((self.lease, self.promise)),
             ..View::alone(ClusterId(1), member(0))
         };
         let (now, views) = (Millis(1_000_000), vec![view]);
@@ -296,7 +296,7 @@ impl Model for Config {
                 .map(|at| Action::Declare(*at)),
         );
         if state.candidate.is_none() && state.views.len() < self.epoch_max {
-            actions.extend(self.with_other_terms(state).map(Action::Propose));
+            actions.extend(self.with_new_config(state).map(Action::Propose));
             let view = &state.views[last];
             let joins: Vec<Member> = self
                 .joiners

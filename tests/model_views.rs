@@ -153,7 +153,7 @@ impl Config {
     }
 
     /// The desired views that a member may propose: with evictions, an admission, or both.
-    fn wishes(&self, state: &State, at: Place, view: &View, wishes: &mut Vec<View>) {
+    fn desired_views(&self, state: &State, at: Place, view: &View, desired_views: &mut Vec<View>) {
         let others: Vec<NodeId> = view
             .ids()
             .filter(|id| place(id) != at && self.crashing.contains(&place(id)))
@@ -175,9 +175,9 @@ impl Config {
                 .map(|(_, id)| id.clone())
                 .collect();
             if !out.is_empty() {
-                wishes.push(view.next(&out, None, &[]));
+                desired_views.push(view.next(&out, None, &[]));
             }
-            wishes.extend(
+            desired_views.extend(
                 self.joiners
                     .iter()
                     .filter(fresh)
@@ -250,16 +250,24 @@ impl Model for Config {
                 && self.proposers.contains(at)
                 && node.view.epoch < Epoch(self.epoch_max)
             {
-                let mut wishes = Vec::new();
-                self.wishes(state, *at, &node.view, &mut wishes);
-                actions.extend(wishes.into_iter().map(|wish| Action::Propose(*at, wish)));
+                let mut desired_views = Vec::new();
+                self.desired_views(state, *at, &node.view, &mut desired_views);
+                actions.extend(
+                    desired_views
+                        .into_iter()
+                        .map(|desired| Action::Propose(*at, desired)),
+                );
             }
         }
         for at in self.joiners.iter().filter(|j| !state.nodes.contains_key(j)) {
             if state.proposals > 0 && !state.crashed.contains_key(at) {
-                let mut wishes = Vec::new();
-                self.wishes(state, *at, &state.decided[&Epoch(1)], &mut wishes);
-                actions.extend(wishes.into_iter().map(|wish| Action::Intrude(*at, wish)));
+                let mut desired_views = Vec::new();
+                self.desired_views(state, *at, &state.decided[&Epoch(1)], &mut desired_views);
+                actions.extend(
+                    desired_views
+                        .into_iter()
+                        .map(|desired| Action::Intrude(*at, desired)),
+                );
             }
         }
         for at in state.crashed.keys() {
@@ -297,21 +305,21 @@ impl Model for Config {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         match action {
-            Action::Propose(at, wish) => {
+            Action::Propose(at, desired) => {
                 state.proposals -= 1;
                 let mut effects = Vec::new();
                 state
                     .nodes
                     .get_mut(&at)?
                     .agreement
-                    .propose(wish, &mut effects);
+                    .propose(desired, &mut effects);
                 self.perform(&mut state, at, effects);
             }
-            Action::Intrude(at, wish) => {
+            Action::Intrude(at, desired) => {
                 state.proposals -= 1;
                 let mut node = self.node(&member(at).id, &state.decided[&Epoch(1)]);
                 let mut effects = Vec::new();
-                node.agreement.propose(wish, &mut effects);
+                node.agreement.propose(desired, &mut effects);
                 if effects.is_empty() {
                     return None;
                 }

@@ -91,9 +91,9 @@ impl Model for Config {
             if node.step == Some(Step::AwaitQuiet) && !has_open {
                 actions.push(Action::Quiet(me));
             }
-            let has_news = |it: &usize| *it != me && node.heard[*it] < nodes[*it].drain.phase();
-            let with_news = (0..self.nodes).filter(has_news);
-            actions.extend(with_news.map(|from| Action::Hear(me, from)));
+            let has_update = |it: &usize| *it != me && node.heard[*it] < nodes[*it].drain.phase();
+            let with_update = (0..self.nodes).filter(has_update);
+            actions.extend(with_update.map(|from| Action::Hear(me, from)));
         }
     }
 

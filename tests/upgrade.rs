@@ -231,8 +231,8 @@ struct Clients {
 
 impl Clients {
     fn of<R: Release>(node: &Node) -> Self {
-        let (life, is_over) = (rand::random::<u64>(), Arc::default());
-        let server = |n| node.server::<R>(&format!("{life} {n}"));
+        let (run_id, is_over) = (rand::random::<u64>(), Arc::default());
+        let server = |n| node.server::<R>(&format!("{run_id} {n}"));
         let client = |n| tokio::spawn(add_all(server(n), Arc::clone(&is_over)));
         let tasks = (0..CLIENTS).map(client).collect();
         Self { is_over, tasks }

@@ -50,8 +50,8 @@ enum Role {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let role = Args::parse().role;
-    let news = EnvFilter::new("statekeeper=warn,statekeeper::journal=info");
-    tracing_subscriber::fmt().with_env_filter(news).init();
+    let filter = EnvFilter::new("statekeeper=warn,statekeeper::journal=info");
+    tracing_subscriber::fmt().with_env_filter(filter).init();
     let (node, port) = match role {
         None => {
             let node = Node::builder("shop").register(Store).solo().start();

@@ -48,8 +48,8 @@ struct Args {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let args = Args::parse();
-    let news = EnvFilter::new("statekeeper=warn,statekeeper::journal=info");
-    tracing_subscriber::fmt().with_env_filter(news).init();
+    let filter = EnvFilter::new("statekeeper=warn,statekeeper::journal=info");
+    tracing_subscriber::fmt().with_env_filter(filter).init();
     let port = args.port.unwrap_or(5454);
     let listener = TcpListener::bind(SocketAddr::from(([0, 0, 0, 0], port))).await?;
     let mut config = Config::new(format!("{NAME}{port}"));

@@ -25,7 +25,7 @@ pub(crate) struct Changes(Mutex<HashMap<Key, Followed>>);
 pub(super) struct Followed {
     version: watch::Sender<Version>,
     /// Wakes the polling task when the actor has changed.
-    news: Arc<Notify>,
+    changed: Arc<Notify>,
 }
 
 impl Changes {
@@ -40,8 +40,8 @@ impl Changes {
             Entry::Occupied(followed) => followed.get().version.subscribe(),
             Entry::Vacant(entry) => {
                 let (version, latest) = watch::channel(Version::default());
-                let news = Arc::new(Notify::new());
-                begin(entry.insert(Followed { version, news }).clone());
+                let changed = Arc::new(Notify::new());
+                begin(entry.insert(Followed { version, changed }).clone());
                 latest
             }
         }
@@ -50,7 +50,7 @@ impl Changes {
     /// Handles a change notification from the actor's owner.
     pub(super) fn hear(&self, key: &Key) {
         if let Some(followed) = lock(&self.0).get(key) {
-            followed.news.notify_one();
+            followed.changed.notify_one();
         }
     }
 
@@ -83,10 +83,10 @@ impl Followed {
 
     /// Waits until the next poll is due: the actor has changed, the last subscriber is gone, or
     /// `pause` has elapsed.
-    pub(super) async fn until_news(&self, pause: Duration) {
+    pub(super) async fn until_next_poll(&self, pause: Duration) {
         tokio::select! {
             () = self.version.closed() => {}
-            () = self.news.notified() => {}
+            () = self.changed.notified() => {}
             () = tokio::time::sleep(pause) => {}
         }
     }

@@ -365,7 +365,7 @@ async fn ask_again_and_again(shared: &Weak<Shared>, key: &Key, followed: Followe
         };
         drop(node);
         tokio::select! {
-            () = followed.until_news(pause) => {}
+            () = followed.until_next_poll(pause) => {}
             _ = view.changed() => {}
         }
         if shared

@@ -146,7 +146,7 @@ impl StorageDriver {
     }
 
     /// Drops the recovered records, because the incarnation that read them has ended.
-    pub(super) fn end_life(&mut self) {
+    pub(super) fn end_incarnation(&mut self) {
         drop(take(&mut self.loaded));
     }
 }

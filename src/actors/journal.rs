@@ -15,7 +15,7 @@ pub(crate) const TARGET: &str = "statekeeper::journal";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Line {
     /// No action is needed.
-    News(String),
+    Info(String),
     /// A node was lost, some state may be lost, or this node stopped answering.
     Trouble(String),
 }
@@ -51,10 +51,10 @@ pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> 
         let gone = before.view.ids().filter(|id| !now.view.contains(id));
         lines.extend(gone.map(|id| farewell(id, &before.view, ends)));
         let joined = now.view.ids().filter(|id| !before.view.contains(id));
-        lines.extend(joined.map(|id| Line::News(format!("{} joined", id.name))));
+        lines.extend(joined.map(|id| Line::Info(format!("{} joined", id.name))));
     } else if now.view.members.len() > 1 {
         let members = names(&now.info.members);
-        lines.push(Line::News(format!(
+        lines.push(Line::Info(format!(
             "this node is in a cluster now: {members}"
         )));
     }
@@ -83,7 +83,7 @@ fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
     }
     let is_same_cluster = before.view.cluster == now.view.cluster;
     if is_same_cluster && !before.view.outages().is_empty() && now.view.outages().is_empty() {
-        lines.push(Line::News(
+        lines.push(Line::Info(
             "no actor waits for a missing node any more".to_owned(),
         ));
     }
@@ -99,8 +99,8 @@ pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>)
 fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
     let name = &id.name;
     match ends.get(id) {
-        Some(End::Left | End::Stopped) => Line::News(format!("{name} left")),
-        None if before.leaving.contains(id) => Line::News(format!("{name} left")),
+        Some(End::Left | End::Stopped) => Line::Info(format!("{name} left")),
+        None if before.leaving.contains(id) => Line::Info(format!("{name} left")),
         Some(End::Died) => Line::Trouble(format!("{name} was lost: its process ended")),
         Some(End::Unlinked) => Line::Trouble(format!(
             "{name} was lost: its connection ended, and did not come back"
@@ -116,7 +116,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
     let answers = |info: &ViewInfo| info.status.answers();
     if answers(now) {
         let begins = !answers(before);
-        return begins.then(|| Line::News("this node answers requests".to_owned()));
+        return begins.then(|| Line::Info("this node answers requests".to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
         let text = "this node answers nobody: the cluster waits for the stores of the lost nodes, and reads them";
@@ -135,7 +135,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         Status::Alone if answers(before) => {
             "it is alone, and a backup needs another one".to_owned()
         }
-        Status::Leaving => return Some(Line::News("this node leaves".to_owned())),
+        Status::Leaving => return Some(Line::Info("this node leaves".to_owned())),
         // A node logs the reason elsewhere before it rejoins.
         Status::Alone | Status::Joining | Status::Serving | Status::Syncing => return None,
     };
@@ -153,21 +153,21 @@ mod tests {
     use crate::protocol::types::{ClusterId, Epoch, Member};
 
     /// `a1` is the first incarnation of the node `a`.
-    fn id(life: &str) -> NodeId {
-        let (name, incarnation) = life.split_at(1);
+    fn id(label: &str) -> NodeId {
+        let (name, incarnation) = label.split_at(1);
         NodeId {
             name: NodeName::new(name),
             incarnation: incarnation.parse().unwrap(),
         }
     }
 
-    fn ids(lives: &str) -> Vec<NodeId> {
-        lives.split_whitespace().map(id).collect()
+    fn ids(labels: &str) -> Vec<NodeId> {
+        labels.split_whitespace().map(id).collect()
     }
 
-    fn seen(lives: &str, status: Status) -> Seen {
+    fn seen(labels: &str, status: Status) -> Seen {
         let member = |id| Member::new(id, "h:1");
-        let members: Vec<Member> = ids(lives).into_iter().map(member).collect();
+        let members: Vec<Member> = ids(labels).into_iter().map(member).collect();
         let names = members.iter().map(|member| member.id.name.clone());
         Seen {
             info: ViewInfo {
@@ -187,7 +187,7 @@ mod tests {
                 epoch: Epoch(1),
                 members,
                 leaving: Vec::new(),
-                terms: Default::default(),
+                cluster_config: Default::default(),
                 later: Default::default(),
             },
         }
@@ -195,11 +195,11 @@ mod tests {
 
     #[track_caller]
     fn check(before: &Seen, now: &Seen, ends: &[(&str, End)], expected: &[&str]) {
-        let ends = ends.iter().map(|(life, end)| (id(life), *end)).collect();
+        let ends = ends.iter().map(|(label, end)| (id(label), *end)).collect();
         let told = lines(before, now, &ends)
             .into_iter()
             .map(|line| match line {
-                Line::News(text) => text,
+                Line::Info(text) => text,
                 Line::Trouble(text) => format!("! {text}"),
             });
         let told: Vec<String> = told.collect();
@@ -260,11 +260,11 @@ mod tests {
         let serving = seen("a1 b1 c1", Status::Serving);
         check(&serving, &joining, &[], &[]);
         let back = seen("a2 b1 c1", Status::Serving);
-        let news = [
+        let expected = [
             "this node is in a cluster now: a, b, c",
             "this node answers requests",
         ];
-        check(&joining, &back, &[], &news);
+        check(&joining, &back, &[], &expected);
     }
 
     #[test]

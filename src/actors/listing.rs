@@ -75,7 +75,7 @@ mod tests {
             epoch: Epoch(1),
             members: vec![member("a@h"), member("b@h")],
             leaving: Vec::new(),
-            terms: Default::default(),
+            cluster_config: Default::default(),
             later: Default::default(),
         };
         let mut engine = Engine::new(NodeId::new("a@h", 1), view, 1, usize::MAX, 0);

@@ -239,19 +239,22 @@ impl MembersActor {
             }
             ToMembers::Forget { names, port } => {
                 let whom: Vec<&str> = names.iter().map(NodeName::as_str).collect();
-                let news = format!(
+                let message = format!(
                     "an operator says that {} will not come back",
                     whom.join(", ")
                 );
-                self.command(s, port, Some(news), |token| Input::Forget { names, token });
+                self.command(s, port, Some(message), |token| Input::Forget {
+                    names,
+                    token,
+                });
             }
             ToMembers::Farewell { for_good, port } => {
                 self.step(s, Input::Stop { for_good });
                 let _ = port.send(());
             }
             ToMembers::AcceptLoss { port } => {
-                let news = "an operator accepts the loss".to_owned();
-                self.command(s, port, Some(news), |token| Input::AcceptLoss { token });
+                let message = "an operator accepts the loss".to_owned();
+                self.command(s, port, Some(message), |token| Input::AcceptLoss { token });
             }
             ToMembers::Leave { for_good, port } => {
                 self.command(s, port, None, |token| Input::Leave { for_good, token });
@@ -264,7 +267,7 @@ impl MembersActor {
         &self,
         s: &mut State,
         port: CommandPort,
-        news: Option<String>,
+        message: Option<String>,
         input: impl FnOnce(u64) -> Input,
     ) {
         s.tokens += 1;
@@ -272,8 +275,8 @@ impl MembersActor {
         s.ports.retain(|_, port| !port.is_closed());
         s.ports.insert(token, port);
         let effects = self.effects(s, input(token));
-        if let Some(news) = news.filter(|_| !is_refused(&effects, token)) {
-            info!(target: journal::TARGET, node = %self.shared.name, "{news}");
+        if let Some(message) = message.filter(|_| !is_refused(&effects, token)) {
+            info!(target: journal::TARGET, node = %self.shared.name, "{message}");
         }
         self.carry_out(s, effects);
     }
@@ -373,7 +376,7 @@ impl MembersActor {
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
                     self.shared.set_me(me.id.clone());
-                    s.storage.end_life();
+                    s.storage.end_incarnation();
                     let view = s.machine.view();
                     self.shared.set_members(view);
                     self.shared.for_all_shards(|| ToShard::Dissolve {
@@ -487,8 +490,8 @@ impl MembersActor {
                         peer.id.name == name && member.as_ref().is_some_and(|old| *old < peer.id)
                     };
                     let (later, others): (Vec<_>, Vec<_>) = peers.into_iter().partition(is_later);
-                    let news = |peer: &Member| is_listed || peer.id.name != name;
-                    others.into_iter().filter(news).for_each(answered);
+                    let should_report = |peer: &Member| is_listed || peer.id.name != name;
+                    others.into_iter().filter(should_report).for_each(answered);
                     if is_listed
                         && !later.is_empty()
                         && let Ok(peer) = net.identify(&place.addr).await
@@ -608,12 +611,12 @@ impl MembersActor {
             view: s.machine.view().clone(),
             info: now,
         };
-        if let Some(text) = terms::news(&s.seen.view, &now.view) {
+        if let Some(text) = terms::change_line(&s.seen.view, &now.view) {
             info!(target: journal::TARGET, node = %self.shared.name, "{text}");
         }
         for line in journal::lines(&s.seen, &now, &s.ends) {
             match line {
-                Line::News(text) => {
+                Line::Info(text) => {
                     info!(target: journal::TARGET, node = %self.shared.name, "{text}")
                 }
                 Line::Trouble(text) => {
@@ -680,9 +683,9 @@ fn why_of(wait: Wait) -> Why {
 /// A neighbour's registry entry, with an implausible incarnation reset to 0. The neighbour rejects
 /// such an incarnation too, and starts a lower one that would otherwise count as superseded.
 fn credible(mut neighbour: Neighbour) -> Neighbour {
-    let life = &mut neighbour.member.id.incarnation;
-    if !is_credible(*life) {
-        *life = 0;
+    let incarnation = &mut neighbour.member.id.incarnation;
+    if !is_credible(*incarnation) {
+        *incarnation = 0;
     }
     neighbour
 }
@@ -743,7 +746,7 @@ mod tests {
     use crate::protocol::types::ClusterId;
 
     #[tokio::test]
-    async fn a_node_does_not_go_on_from_a_life_that_cannot_be() {
+    async fn a_node_ignores_a_refusal_with_an_implausible_incarnation() {
         let member = |name: &str| Member::new(NodeId::new(name, 1), "127.0.0.1:1");
         let (me, peer, cluster) = (member("a@h"), member("b@h"), ClusterId(1));
         let config = Config::new("a@h");
@@ -776,10 +779,10 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_a_life_that_cannot_be_tells_only_that_there_is_a_node() {
-        let told = |life| {
+    fn a_file_with_an_implausible_incarnation_shows_only_that_there_is_a_node() {
+        let told = |incarnation| {
             let neighbour = Neighbour {
-                member: Member::new(NodeId::new("b@h", life), "h:1"),
+                member: Member::new(NodeId::new("b@h", incarnation), "h:1"),
                 runs: true,
                 cluster: None,
                 listed: false,
@@ -791,7 +794,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_and_the_end_of_a_life_take_the_lease_away_before_anything_else() {
+    fn a_vote_and_the_end_of_an_incarnation_revoke_the_lease_before_anything_else() {
         let me = Member::new(NodeId::new("a@h", 2), "h:1");
         let lease = |until| Effect::Lease {
             until: Millis(until),

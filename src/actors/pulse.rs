@@ -35,7 +35,7 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
                     runner.tick();
                 }
             }
-            blocked::sign_of_life();
+            blocked::feed_watchdog();
             if let Some(vigil) = &mut vigil {
                 vigil.look();
             }

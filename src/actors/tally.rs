@@ -23,7 +23,7 @@ pub(crate) struct Tally {
     /// How many backups each actor should have in the latest view.
     pub(crate) backups: AtomicU64,
     /// Describes the members of that view that were started with a different cluster config.
-    pub(crate) other_terms: Mutex<Option<String>>,
+    pub(crate) config_mismatch: Mutex<Option<String>>,
     /// The active alarms.
     pub(crate) alarms: Mutex<Vec<Alarm>>,
 }
@@ -36,8 +36,8 @@ impl Tally {
         now: &View,
         ends: &BTreeMap<NodeId, End>,
     ) {
-        self.backups.store(now.terms.backups, Relaxed);
-        *lock(&self.other_terms) = terms::differences(now);
+        self.backups.store(now.cluster_config.backups, Relaxed);
+        *lock(&self.config_mismatch) = terms::differences(now);
         if before.cluster != now.cluster {
             return;
         }

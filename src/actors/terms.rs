@@ -1,14 +1,17 @@
-//! The log lines about the cluster config ([`Terms`]), the settings that all members share.
+//! The log lines about the cluster config ([`ClusterConfig`]), the settings that all members share.
 //! `protocol/members/terms.rs` changes it.
 
-use crate::protocol::types::{Member, OnPossibleLoss, Terms};
+use crate::protocol::types::{ClusterConfig, Member, OnPossibleLoss};
 use crate::protocol::view::View;
 
 /// The log line for `now`, the view after `before`. None if neither the config in force nor the
 /// members' configs have changed.
-pub(super) fn news(before: &View, now: &View) -> Option<String> {
-    if before.terms != now.terms && before.cluster == now.cluster {
-        let (new, old) = (list(now.terms, before.terms), list(before.terms, now.terms));
+pub(super) fn change_line(before: &View, now: &View) -> Option<String> {
+    if before.cluster_config != now.cluster_config && before.cluster == now.cluster {
+        let (new, old) = (
+            list(now.cluster_config, before.cluster_config),
+            list(before.cluster_config, now.cluster_config),
+        );
         return Some(format!(
             "all members were started with {new}: the cluster uses this from now on, instead of {old}"
         ));
@@ -29,7 +32,7 @@ pub(super) fn differences(now: &View) -> Option<String> {
             format!(
                 "{} was started with {}",
                 member.id.name,
-                list(member.terms, now.terms)
+                list(member.cluster_config, now.cluster_config)
             )
         })
         .collect();
@@ -41,26 +44,28 @@ pub(super) fn differences(now: &View) -> Option<String> {
 
 fn differing(view: &View) -> Vec<&Member> {
     let members = view.members.iter();
-    members.filter(|it| it.terms != view.terms).collect()
+    members
+        .filter(|it| it.cluster_config != view.cluster_config)
+        .collect()
 }
 
 /// The config as command-line options.
-pub(crate) fn options(terms: Terms) -> [(&'static str, String); 4] {
-    let policy = match terms.on_possible_loss {
+pub(crate) fn options(cluster_config: ClusterConfig) -> [(&'static str, String); 4] {
+    let policy = match cluster_config.on_possible_loss {
         OnPossibleLoss::Continue => "continue",
         OnPossibleLoss::Refuse => "refuse",
     };
     [
-        ("--lease", terms.lease.0.to_string()),
-        ("--promise", terms.promise.0.to_string()),
-        ("--backups", terms.backups.to_string()),
+        ("--lease", cluster_config.lease.0.to_string()),
+        ("--promise", cluster_config.promise.0.to_string()),
+        ("--backups", cluster_config.backups.to_string()),
         ("--on-possible-loss", policy.to_owned()),
     ]
 }
 
-/// The options in which `terms` differ from `others`.
-fn list(terms: Terms, others: Terms) -> String {
-    let differing = options(terms).into_iter().zip(options(others));
+/// The options in which `cluster_config` differ from `others`.
+fn list(cluster_config: ClusterConfig, others: ClusterConfig) -> String {
+    let differing = options(cluster_config).into_iter().zip(options(others));
     let differing = differing.filter(|(mine, theirs)| mine != theirs);
     let texts: Vec<String> = differing
         .map(|((name, value), _)| format!("{name} {value}"))
@@ -77,25 +82,25 @@ mod tests {
     fn the_log_tells_who_has_other_settings_and_when_they_count() {
         let with = |name: &str, backups| {
             let mut member = Member::new(NodeId::new(name, 1), "h:1");
-            member.terms.backups = backups;
+            member.cluster_config.backups = backups;
             member
         };
         let alone = View::alone(ClusterId(1), with("a", 1));
         let mixed = alone.next(&[], Some(&with("b", 2)), &[]);
-        let told = news(&alone, &mixed);
+        let told = change_line(&alone, &mixed);
         assert_eq!(
             told.as_deref(),
             Some(
                 "b was started with --backups 2; the cluster takes other settings over when all its members were started with the same ones"
             )
         );
-        assert_eq!(news(&mixed, &mixed.next(&[], None, &[])), None);
+        assert_eq!(change_line(&mixed, &mixed.next(&[], None, &[])), None);
         let agreed = View {
-            terms: with("b", 2).terms,
+            cluster_config: with("b", 2).cluster_config,
             ..mixed.next(&[], Some(&with("a", 2)), &[])
         };
         assert_eq!(
-            news(&mixed, &agreed).as_deref(),
+            change_line(&mixed, &agreed).as_deref(),
             Some(
                 "all members were started with --backups 2: the cluster uses this from now on, instead of --backups 1"
             )

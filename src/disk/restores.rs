@@ -34,7 +34,7 @@ pub(crate) fn store_of_old_name(data: &Path, node: &NodeName) -> Option<PathBuf>
     let is_peer = |entry: &&MemberEntry| entry.store != Some(label.id);
     let peers = Vec::from_iter(found.manifest.members().filter(is_peer));
     let is_this_node = |entry: &&MemberEntry| {
-        entry.life.name.short() == node.short() || own_id.is_some() && entry.store == own_id
+        entry.incarnation.name.short() == node.short() || own_id.is_some() && entry.store == own_id
     };
     let is_apart = !peers.is_empty() && !peers.iter().any(is_this_node);
     (is_apart && has_records(&other)).then_some(other)

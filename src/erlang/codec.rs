@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_within_each_other_have_a_limit() {
+    fn nesting_depth_is_limited() {
         let nested = |head: &[u8], depth| [&[VERSION], &*head.repeat(depth), &[NIL]].concat();
         let tuple = [SMALL_TUPLE, 1];
         assert!(Reader(&nested(&tuple, DEPTH_MAX - 1)).whole().is_some());

@@ -50,7 +50,7 @@ impl Watch {
 
     fn begin(node: String) -> Self {
         let (ends, ended) = channel();
-        sign_of_life();
+        feed_watchdog();
         let work = move || {
             let mut last = Instant::now();
             let mut blocked = None;
@@ -60,7 +60,7 @@ impl Watch {
                 if gap >= BEAT * LONG as u32 {
                     let seconds = gap.as_secs_f32();
                     warn!(%node, "this process did not run for {seconds:.1} s: it was stopped, or its machine had no time for it");
-                    sign_of_life();
+                    feed_watchdog();
                 }
                 let silence = BEATS.fetch_add(1, Relaxed) + 1 - ALIVE.load(Relaxed);
                 blocked = match (blocked, silence >= LONG) {
@@ -84,7 +84,7 @@ impl Watch {
 }
 
 /// Records that the runtime is making progress.
-pub(crate) fn sign_of_life() {
+pub(crate) fn feed_watchdog() {
     ALIVE.store(BEATS.load(Relaxed), Relaxed);
 }
 

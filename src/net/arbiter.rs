@@ -104,7 +104,7 @@ fn by_name(initiator_is_lower: bool) -> Choice {
 /// The latest known incarnation of each name.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    lives: HashMap<NodeName, (u64, u64)>,
+    incarnations: HashMap<NodeName, (u64, u64)>,
     order: VecDeque<NodeName>,
 }
 
@@ -115,7 +115,7 @@ impl Known {
     /// The known incarnation, if the peer's is lower, or equal but from another process.
     pub(super) fn admit(&mut self, face: &Face) -> Result<(), u64> {
         let id = &face.member.id;
-        if let Some((incarnation, boot)) = self.lives.get_mut(&id.name) {
+        if let Some((incarnation, boot)) = self.incarnations.get_mut(&id.name) {
             if id.incarnation < *incarnation
                 || (id.incarnation == *incarnation && face.boot != *boot)
             {
@@ -127,10 +127,10 @@ impl Known {
         if self.order.len() == KNOWN_MAX
             && let Some(oldest) = self.order.pop_front()
         {
-            self.lives.remove(&oldest);
+            self.incarnations.remove(&oldest);
         }
         self.order.push_back(id.name.clone());
-        self.lives
+        self.incarnations
             .insert(id.name.clone(), (id.incarnation, face.boot));
         Ok(())
     }

@@ -15,7 +15,7 @@ fn face(name: &str, incarnation: u64, boot: u64) -> Face {
 }
 
 #[test]
-fn a_life_that_is_over_is_known_by_a_later_one() {
+fn a_later_incarnation_makes_an_earlier_one_stale() {
     let mut known = Known::default();
     assert_eq!(known.admit(&face("a@h", 5, 1)), Ok(()));
     assert_eq!(
@@ -44,7 +44,7 @@ fn only_so_many_names_are_known() {
         known.admit(&face(&format!("n{n}@h"), 9, 1)).unwrap();
     }
     assert_eq!(
-        (known.lives.len(), known.order.len()),
+        (known.incarnations.len(), known.order.len()),
         (KNOWN_MAX, KNOWN_MAX)
     );
     assert_eq!(known.admit(&face("n0@h", 1, 1)), Ok(()), "forgotten");

@@ -77,7 +77,7 @@ struct Told {
 
 /// A change of a peer's skew that should be logged.
 #[derive(Debug, PartialEq, Eq)]
-struct News {
+struct SkewChange {
     ahead: i64,
     theirs: u64,
     ours: u64,
@@ -93,9 +93,9 @@ impl Clocks {
         times: Times,
         now: u64,
     ) -> Option<Vec<u8>> {
-        let news = self.compare(peer, times, now)?;
-        let (theirs, ours) = (Utc(news.theirs), Utc(news.ours));
-        match news.ahead {
+        let change = self.compare(peer, times, now)?;
+        let (theirs, ours) = (Utc(change.theirs), Utc(change.ours));
+        match change.ahead {
             0 => log::info!(%node, %peer, %theirs, %ours, "the clocks agree again"),
             1.. => {
                 log::warn!(%node, %peer, %theirs, %ours, "the peer's clock is ahead of ours: actors' timers fire too early or too late; set the clocks")
@@ -111,7 +111,7 @@ impl Clocks {
         times.receiver.is_none().then(|| answer.message())
     }
 
-    fn compare(&self, peer: &NodeName, times: Times, now: u64) -> Option<News> {
+    fn compare(&self, peer: &NodeName, times: Times, now: u64) -> Option<SkewChange> {
         let ours = times.receiver.unwrap_or(now);
         let difference = i64::try_from(i128::from(times.sender) - i128::from(ours)).ok()?;
         let ahead = match difference.unsigned_abs() {
@@ -146,7 +146,7 @@ impl Clocks {
         if is_new {
             *told = Told { ahead, smaller: 0 };
         }
-        is_new.then_some(News {
+        is_new.then_some(SkewChange {
             ahead,
             theirs: times.sender,
             ours,
@@ -184,18 +184,18 @@ mod tests {
             };
             let to = 1 - from;
             let now = self.noon[to] + takes;
-            let mut news = [None, None];
+            let mut change = [None, None];
             if let Some(heard) = self.clocks[to].compare(&peer, times, now) {
-                news[to] = Some(heard.ahead);
+                change[to] = Some(heard.ahead);
                 let answer = Times {
                     sender: now,
                     receiver: Some(times.sender),
                 };
                 let answer = Times::read(&answer.message()).expect("times");
                 let heard = self.clocks[from].compare(&peer, answer, self.noon[from] + HOUR);
-                news[from] = heard.map(|news| news.ahead);
+                change[from] = heard.map(|change| change.ahead);
             }
-            news
+            change
         }
     }
 

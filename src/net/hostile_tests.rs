@@ -256,7 +256,7 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
 /// The next incarnation of a name must be greater than the last known one. So we must never
 /// remember the greatest possible number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_number_of_a_life_locks_its_name_out() {
+async fn no_incarnation_locks_its_name_out() {
     let (net, mut events) = start().await;
 
     // An impossible incarnation is refused, and not remembered.

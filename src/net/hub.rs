@@ -64,7 +64,7 @@ pub(super) struct Hub {
 struct Table {
     me: Member,
     /// Counts our incarnations. A handshake is void if it began in an earlier one.
-    life: u64,
+    identity_changes: u64,
     stopped: bool,
     /// The current link for each peer name.
     by_name: HashMap<NodeName, Arc<Link>>,
@@ -80,7 +80,7 @@ pub(super) struct Attempt {
     /// The identity that we present.
     pub(super) us: Face,
     /// The count of our incarnations when the handshake began.
-    life: u64,
+    identity_changes: u64,
     /// The serial number of the latest link when the handshake began.
     serial: u64,
     /// Whether the connection runs through a relay.
@@ -110,7 +110,7 @@ impl Hub {
     ) -> Self {
         let table = Table {
             me: me.clone(),
-            life: 0,
+            identity_changes: 0,
             stopped: false,
             by_name: HashMap::new(),
             all: HashMap::new(),
@@ -212,7 +212,7 @@ impl Hub {
         };
         Attempt {
             us,
-            life: table.life,
+            identity_changes: table.identity_changes,
             serial: table.serial,
             is_detour: false,
             replaces: None,
@@ -265,7 +265,7 @@ impl Hub {
         decide: impl FnOnce(&NodeName, Option<Existing>) -> Choice,
     ) -> Registered {
         let mut table = self.write();
-        if table.stopped || table.life != attempt.life {
+        if table.stopped || table.identity_changes != attempt.identity_changes {
             return Registered::Void;
         }
         let existing = current(&table, &peer.member.id).map(|link| link.existing(attempt.serial));
@@ -430,7 +430,7 @@ impl Hub {
     pub(super) fn set_identity(&self, me: Member) {
         let mut table = self.write();
         table.me = me;
-        table.life += 1;
+        table.identity_changes += 1;
         table.by_name.clear();
         drop(table);
         for link in self.links() {

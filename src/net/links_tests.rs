@@ -26,8 +26,8 @@ impl Node {
             partitions: Some(Arc::clone(partitions)),
             ..NetConfig::new(Cookie::of(b"secret"))
         };
-        static LIFE: AtomicU64 = AtomicU64::new(1);
-        let id = NodeId::new(name, LIFE.fetch_add(1, Relaxed));
+        static INCARNATION: AtomicU64 = AtomicU64::new(1);
+        let id = NodeId::new(name, INCARNATION.fetch_add(1, Relaxed));
         let member = |addr: SocketAddr| Member::new(id.clone(), addr.to_string());
         // The receiver lives as long as the test.
         let events_to = Arc::new(move |event| drop(sink.send(event)));

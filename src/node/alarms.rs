@@ -137,7 +137,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
                 "the queues of this node are more than half full, and when they are full calls are refused; look for a slow actor or node, or reduce the load".to_owned()
             })
         }
-        AlarmKind::OptionsDiffer => lock(&shared.tally.other_terms).clone(),
+        AlarmKind::OptionsDiffer => lock(&shared.tally.config_mismatch).clone(),
         AlarmKind::Other => None,
     }
 }

@@ -116,7 +116,7 @@ impl Node {
         }
         let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));
         self.shared.members.push(order);
-        match self.life.departed().await {
+        match self.shutdown.departed().await {
             Stopped::Left(Ok(())) => Ok(()),
             Stopped::Left(Err(_)) | Stopped::Failed(_) => Err(DiskError::NotWritten),
         }

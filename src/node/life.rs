@@ -66,7 +66,7 @@ const _: () = assert!(
 
 /// Triggers and observes the shutdown of a node. The node's handles share it. When it is dropped,
 /// the node leaves.
-pub(super) struct Life {
+pub(super) struct ShutdownHandle {
     /// The parent of the ractor actors that drive the protocol.
     pub(super) root: ActorCell,
     leave: Arc<Notify>,
@@ -75,13 +75,13 @@ pub(super) struct Life {
     stopped: watch::Receiver<Option<Stopped>>,
 }
 
-impl Drop for Life {
+impl Drop for ShutdownHandle {
     fn drop(&mut self) {
         self.leave();
     }
 }
 
-impl Life {
+impl ShutdownHandle {
     /// Starts the root ractor actor and the shutdown task. A node that listens has a claim to its
     /// name. The ractor actors that drive the protocol must become children of the root.
     pub(super) fn begin(
@@ -122,8 +122,8 @@ impl Life {
             let until = (began + HAND_OVER_MAX + DEPART_MAX).max(Instant::now() + CLOSE_MIN);
             let why = disk::close(&shared, why, for_good, until).await;
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
-                let (addr, life) = (net.local_addr(), shared.me().incarnation);
-                if let Err(error) = claim.record(addr, life, &Memory::default()) {
+                let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
+                if let Err(error) = claim.record(addr, incarnation, &Memory::default()) {
                     warn!(node = %shared.name, "{error}; started again, this node looks for its cluster");
                 }
             }

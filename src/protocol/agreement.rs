@@ -113,7 +113,7 @@ pub struct Agreement {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Proposal {
     ballot: Ballot,
-    wish: View,
+    desired: View,
     outbid: bool,
     phase: Phase,
 }
@@ -169,8 +169,8 @@ impl Agreement {
     /// Sets whether all nodes outside this view follow this node, each in its current incarnation.
     /// While they do, the members that are not known dead can decide unanimously even if they are
     /// fewer than half: no node is left that could know of another decision.
-    pub fn let_survivors_decide(&mut self, everybody_follows: bool) {
-        self.survivors_decide = everybody_follows;
+    pub fn let_survivors_decide(&mut self, all_follow: bool) {
+        self.survivors_decide = all_follow;
     }
 
     /// Plants a defect. Only builds with debug assertions have defects.
@@ -196,8 +196,8 @@ impl Agreement {
     }
 
     /// The desired view of this node's proposal. Paxos may decide a different one.
-    pub fn wish(&self) -> Option<&View> {
-        self.proposal.as_ref().map(|p| &p.wish)
+    pub fn desired(&self) -> Option<&View> {
+        self.proposal.as_ref().map(|p| &p.desired)
     }
 
     /// Whether this node has seen a higher ballot than that of its own proposal.
@@ -215,7 +215,7 @@ impl Agreement {
     }
 
     /// Starts a proposal under a new ballot, replacing any earlier proposal of this node.
-    pub fn propose(&mut self, wish: View, effects: &mut Vec<Effect>) {
+    pub fn propose(&mut self, desired: View, effects: &mut Vec<Effect>) {
         if !self.is_acceptor(&self.me) {
             return;
         }
@@ -224,11 +224,11 @@ impl Agreement {
             round: self.round,
             node: self.me.clone(),
         };
-        let out = self.evicted(&wish);
+        let out = self.evicted(&desired);
         let phase = Phase::Promises(BTreeMap::new());
         self.proposal = Some(Proposal {
             ballot: ballot.clone(),
-            wish,
+            desired,
             outbid: false,
             phase,
         });
@@ -239,7 +239,7 @@ impl Agreement {
     pub fn resend(&self, effects: &mut Vec<Effect>) {
         let Some(Proposal {
             ballot,
-            wish,
+            desired,
             phase,
             ..
         }) = &self.proposal
@@ -250,7 +250,7 @@ impl Agreement {
             Phase::Promises(promises) => (
                 Msg::Prepare {
                     ballot: ballot.clone(),
-                    out: self.evicted(wish),
+                    out: self.evicted(desired),
                 },
                 promises.keys().collect(),
             ),
@@ -312,7 +312,7 @@ impl Agreement {
         };
         let Some(Proposal {
             ballot,
-            wish,
+            desired,
             phase,
             ..
         }) = &mut self.proposal
@@ -342,7 +342,7 @@ impl Agreement {
                     false => accepted.max_by(|a, b| a.0.cmp(&b.0)),
                 };
                 let highest = highest.filter(|_| !survivors);
-                let view = highest.map_or_else(|| wish.clone(), |(_, view)| view.clone());
+                let view = highest.map_or_else(|| desired.clone(), |(_, view)| view.clone());
                 effects.push(Effect::Broadcast(Msg::Accept {
                     ballot: ballot.clone(),
                     view: view.clone(),

@@ -159,11 +159,11 @@ defects! {
     /// A leader bootstraps a cluster with fewer nodes than configured.
     FewBegin,
     /// A leader does not wait for the answers to its invitation: the first hellos are enough.
-    GreetingIsEnough,
+    HelloIsEnough,
     /// A leader also counts followers whose incarnation differs from the one that it invited.
-    AnyLifeFollows,
+    AnyIncarnationFollows,
     /// A node that gives up on its leader looks for another one in the same incarnation.
-    OldLifeLooks,
+    OldIncarnationLooks,
     /// A cluster that replaces a lost one does not continue its epochs.
     AnotherCluster,
     /// A node that learns of its eviction drops its data without asking for confirmation.
@@ -245,7 +245,7 @@ defects! {
     /// A pong counts from its arrival, not from when its ping was sent.
     PongFromArrival,
     /// A node uses the config that it was started with, not the cluster config of its view.
-    OwnTerms,
+    OwnConfig,
     /// A promise ends with its view, even if the next view has a shorter one.
     PromiseForgotten,
     /// A delayed pong is sent even if this node may no longer give the promise.

@@ -108,7 +108,7 @@ impl Disks {
         let Some(checkpoints) = &mut self.checkpoints else {
             return;
         };
-        checkpoints.set_life(me);
+        checkpoints.set_incarnation(me);
         match restored {
             _ if view.waits() && !waited => checkpoints.wait(now),
             _ if view.waits() => {}
@@ -231,7 +231,7 @@ impl Disks {
     /// Returns the state for this node's next incarnation, which keeps the store. The memory is
     /// gone, so nothing is written until the node is a member again.
     #[must_use]
-    pub fn next_life(&mut self, out: &mut Vec<Effect>) -> Self {
+    pub fn next_incarnation(&mut self, out: &mut Vec<Effect>) -> Self {
         self.durable.fail(out);
         let mut checkpoints = self.checkpoints.take();
         checkpoints.iter_mut().for_each(Checkpoints::detach);
@@ -279,7 +279,8 @@ impl Disks {
             .disks()
             .chain(&own)
             .partition(|it| it.is_given_up);
-        if given_up.len() as u64 > view.terms.backups || working.is_empty() && !given_up.is_empty()
+        if given_up.len() as u64 > view.cluster_config.backups
+            || working.is_empty() && !given_up.is_empty()
         {
             return Some(false);
         }

@@ -77,7 +77,7 @@ impl Lease {
     /// views, and an earlier promise is never shortened.
     pub fn install(&mut self, now: Millis, view: &View) {
         self.voted = false;
-        let (promise, before) = (view.terms.promise, std::mem::take(&mut self.peers));
+        let (promise, before) = (view.cluster_config.promise, std::mem::take(&mut self.peers));
         let forgets = self.planted.has(Defect::PromiseForgotten);
         let grace = match self.planted.has(Defect::NoGrace) {
             true => Millis(0),
@@ -97,7 +97,7 @@ impl Lease {
             (id.clone(), peer)
         });
         self.peers = peers.collect();
-        (self.lease, self.promise) = (view.terms.lease, promise);
+        (self.lease, self.promise) = (view.cluster_config.lease, promise);
     }
 
     /// Records that this node has voted on the next view. Until the next install, it sends no pongs

@@ -21,7 +21,7 @@
 //! | When does a node ping and pong? | `heartbeat` |
 //! | Until when does it answer clients? | `serving` |
 //! | Which members are suspected, and which are known dead? | `health`, `dead` |
-//! | Which view comes next, and when does a node propose it? | `wish`, `turn` |
+//! | Which view comes next, and when does a node propose it? | `desired`, `turn` |
 //! | When does a node vote? | `vote` |
 //! | How does a node learn of a view, or of its eviction? | `news` |
 //! | Which cluster config is in force? | `terms` |
@@ -29,7 +29,7 @@
 //! | When does an outage begin and end? | `outages` |
 //! | When does a cluster restore from its members' stores? | `restore` |
 //! | Which nodes does a node discover, dial and persist? | `contacts`, `files` |
-//! | What do nodes without a common view exchange? | `greetings` |
+//! | What do nodes without a common view exchange? | `hellos` |
 //! | Which nodes belong to another cluster? | `foreign` |
 //! | When may a node bootstrap a cluster, or continue without a majority? | `everybody` |
 //! | Whom does a node ask to join, and whom does a member admit? | `entry`, `admission` |
@@ -40,10 +40,10 @@
 //! Input from peers never causes a panic: messages are validated, and those that no correct node
 //! sends are refused.
 
-pub use super::types::{OnPossibleLoss, Terms};
+pub use super::types::{ClusterConfig, OnPossibleLoss};
 pub use interface::{Effect, Failure, Input, Memory, Neighbour, Status, Wait};
 pub use machine::Members;
-pub use messages::{Greeting, Msg, Pong, Refusal, Role};
+pub use messages::{Hello, Msg, Pong, Refusal, Role};
 pub use terms::Timings;
 
 mod admission;

@@ -211,7 +211,8 @@ impl Ledger {
         self.peers = peers
             .map(|id| (id.clone(), account(id).unwrap_or_default()))
             .collect();
-        (self.placement, self.backups) = (Placement::of(view), view.terms.backups as usize);
+        (self.placement, self.backups) =
+            (Placement::of(view), view.cluster_config.backups as usize);
         self.heirs = match self.placement.is_uneven() {
             true => self.sample_heirs(me, view),
             false => Vec::new(),

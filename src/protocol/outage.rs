@@ -52,7 +52,7 @@ pub struct Ranking {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Absent {
     /// The incarnation that has vanished.
-    pub life: NodeId,
+    pub incarnation: NodeId,
     /// Its store.
     pub store: Option<StoreId>,
     /// The store is up to date only if the change counter in its manifest is at least this.
@@ -71,7 +71,7 @@ pub struct Absent {
 impl Outage {
     /// Whether that incarnation is one of the missing members.
     pub fn misses(&self, id: &NodeId) -> bool {
-        self.absent.iter().any(|it| it.life == *id)
+        self.absent.iter().any(|it| it.incarnation == *id)
     }
 
     /// The outage without the rankings whose backups cover the missing members. None if no ranking is left, so that no key waits.

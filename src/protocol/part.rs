@@ -235,8 +235,8 @@ impl Shard {
                 return;
             }
             self.casts.release_of(key, engine, leased, &mut out.effects);
-            if let Some(news) = self.watchers.news_of(key, engine) {
-                news.tell(&self.me, engine.view(), out);
+            if let Some(notice) = self.watchers.notice_of(key, engine) {
+                notice.tell(&self.me, engine.view(), out);
             }
         };
         let read = receipt::take_in(&mut self.engine, &mut self.out, leased, frame, on_ack);
@@ -272,7 +272,7 @@ impl Shard {
     /// Begins a checkpoint, unless it is meant for another incarnation of the node.
     /// [`Engine::is_checkpointing`] reports whether it began.
     pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<Walk>) {
-        if checkpoint.life == self.me.incarnation {
+        if checkpoint.incarnation == self.me.incarnation {
             let numbers = (checkpoint.number, checkpoint.released);
             self.engine
                 .begin_checkpoint(numbers, walk, &checkpoint.manifest.off_disk);
@@ -334,8 +334,8 @@ impl Shard {
             Some(call) => engine.served(leased, (&key, gen_), call, ran, out),
             None => engine.ran(leased, (&key, gen_), ran, out),
         }
-        if is_change && let Some(news) = self.watchers.changed(&key, &self.engine) {
-            news.tell(&self.me, self.engine.view(), &mut self.out);
+        if is_change && let Some(notice) = self.watchers.changed(&key, &self.engine) {
+            notice.tell(&self.me, self.engine.view(), &mut self.out);
         }
         if is_direct_read && let Some(ver) = self.engine.settled_at(&key) {
             self.out
@@ -354,8 +354,8 @@ impl Shard {
     fn release(&mut self, leased: bool) {
         self.casts
             .release(&self.engine, leased, &mut self.out.effects);
-        for news in self.watchers.take_news(&self.engine) {
-            news.tell(&self.me, self.engine.view(), &mut self.out);
+        for notice in self.watchers.take_notices(&self.engine) {
+            notice.tell(&self.me, self.engine.view(), &mut self.out);
         }
     }
 
@@ -377,8 +377,8 @@ impl Shard {
         }
         let tells = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
         if tells && !self.engine.is_moving(&key) {
-            let news = self.watchers.moved(&key);
-            news.tell(&self.me, self.engine.view(), &mut self.out);
+            let notice = self.watchers.moved(&key);
+            notice.tell(&self.me, self.engine.view(), &mut self.out);
         }
     }
 

@@ -346,7 +346,7 @@ mod tests {
             epoch: Epoch(1),
             members,
             leaving: Vec::new(),
-            terms: Default::default(),
+            cluster_config: Default::default(),
             later: Default::default(),
         })
     }
@@ -488,7 +488,7 @@ mod tests {
         }
 
         #[test]
-        fn a_new_life_of_a_node_has_the_rank_of_the_old_one(nodes in 1..9_usize, name in "[a-z]{1,8}") {
+        fn a_new_incarnation_of_a_node_has_the_rank_of_the_old_one(nodes in 1..9_usize, name in "[a-z]{1,8}") {
             let (old, new, key) = (placement(0..nodes, 1), placement(0..nodes, 2), Key::new(Kind(7), name));
             let names = |p: &Placement| p.ranked(&key).map(|id| id.name.clone()).collect::<Vec<_>>();
             prop_assert_eq!(names(&old), names(&new));

@@ -57,7 +57,7 @@ use super::growing;
 use super::types::RequestId;
 
 use issuer::SPAN_MAX;
-pub use issuer::{Issuer, LIFE_MAX};
+pub use issuer::{INCARNATION_MAX, Issuer};
 use old_ids::OldIds;
 pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
 

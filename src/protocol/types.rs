@@ -180,7 +180,7 @@ pub enum OnPossibleLoss {
 /// promises of the others, and a keeper that assumes fewer backups drops copies that an owner
 /// relies on. So the view carries the config in force.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Terms {
+pub struct ClusterConfig {
     /// How long a pong counts for the pinger, from when its ping was sent.
     pub lease: Millis,
     /// How long the ponger promises not to vote the pinger out. Longer than `lease`, to allow for
@@ -192,7 +192,7 @@ pub struct Terms {
     pub on_possible_loss: OnPossibleLoss,
 }
 
-impl Default for Terms {
+impl Default for ClusterConfig {
     fn default() -> Self {
         Self {
             lease: Millis(1_000),
@@ -216,7 +216,7 @@ pub struct Member {
     pub hosts: Hosts,
     /// The cluster config that it was started with. The cluster adopts it when all members have it:
     /// see `members/terms.rs`.
-    pub terms: Terms,
+    pub cluster_config: ClusterConfig,
     /// Where it runs. Release 0.2.0 does not report this.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub site: Option<Site>,
@@ -246,7 +246,7 @@ impl Member {
             id,
             addr: addr.into(),
             hosts: Hosts::ALL,
-            terms: Terms::default(),
+            cluster_config: ClusterConfig::default(),
             site: None,
             store: None,
             off_disk: Vec::new(),

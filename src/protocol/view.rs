@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::growing::{self, Later};
 use super::outage::{Absent, Loss, Outage, Ranking};
 use super::site::Site;
-use super::types::{ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId, Terms};
+use super::types::{ClusterConfig, ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId};
 
 /// The most possible losses that are reported. Beyond that, the oldest is dropped.
 pub(crate) const LOSSES_MAX: usize = 16;
@@ -23,7 +23,7 @@ pub struct View {
     /// Members that are about to leave: they hold no copies and own nothing.
     pub leaving: Vec<NodeId>,
     /// The cluster config in force.
-    pub terms: Terms,
+    pub cluster_config: ClusterConfig,
     /// The state of the recovery from lost members and stores.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub recovery: Option<Box<Recovery>>,
@@ -90,7 +90,7 @@ impl View {
         Self {
             cluster,
             epoch: Epoch(1),
-            terms: me.terms,
+            cluster_config: me.cluster_config,
             members: vec![me],
             leaving: Vec::new(),
             recovery: None,
@@ -138,12 +138,12 @@ impl View {
 
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
-    pub fn wanted_terms(&self) -> Option<Terms> {
+    pub fn wanted_config(&self) -> Option<ClusterConfig> {
         let active = |member: &&Member| !self.leaving.contains(&member.id);
         let mut members = self.members.iter().filter(active);
-        let first = members.next()?.terms;
-        let agreed = members.all(|member| member.terms == first);
-        (agreed && first != self.terms).then_some(first)
+        let first = members.next()?.cluster_config;
+        let agreed = members.all(|member| member.cluster_config == first);
+        (agreed && first != self.cluster_config).then_some(first)
     }
 
     /// The next view of this cluster, with these changes: `out` removed, `join` admitted in place
@@ -167,7 +167,7 @@ impl View {
             epoch: self.epoch.next(),
             members,
             leaving: gone,
-            terms: self.terms,
+            cluster_config: self.cluster_config,
             recovery: self.recovery.clone(),
             later: self.later.clone(),
         }
@@ -264,7 +264,7 @@ impl View {
             .filter(|it| !self.leaving.contains(&it.id));
         let members = active.map(|it| (it.id.clone(), it.site.filter(|_| has_sites)));
         Ranking {
-            backups: self.terms.backups,
+            backups: self.cluster_config.backups,
             members: members.collect(),
         }
     }

@@ -77,7 +77,7 @@ const END_MAX: Duration = Duration::from_secs(5);
 pub struct Cluster {
     partitions: Arc<Partitions>,
     builder: Box<dyn Fn(Config) -> NodeBuilder + Send + Sync>,
-    lives: Mutex<Vec<Life>>,
+    incarnations: Mutex<Vec<TestNode>>,
     /// The files of the nodes. The last field, so that they are removed last.
     files: Files,
 }
@@ -106,13 +106,13 @@ impl Cluster {
         let cluster = Self {
             partitions: Arc::default(),
             builder: Box::new(builder),
-            lives: Mutex::default(),
+            incarnations: Mutex::default(),
             files,
         };
         let begun: Vec<_> = (0..nodes).map(|node| cluster.begin(node)).collect();
         for begun in begun {
-            let life = begun.started().await?;
-            lock(&cluster.lives).push(life);
+            let incarnation = begun.started().await?;
+            lock(&cluster.incarnations).push(incarnation);
         }
         cluster.ready().await?;
         Ok(cluster)
@@ -150,7 +150,7 @@ impl Cluster {
     #[track_caller]
     pub fn node(&self, node: usize) -> Node {
         self.check(node);
-        lock(&self.lives)[node].node.clone()
+        lock(&self.incarnations)[node].node.clone()
     }
 
     /// Kills a node, as if its process had died: its connections close, and the other nodes get no
@@ -165,7 +165,7 @@ impl Cluster {
     /// There is no such node.
     pub async fn kill(&self, node: usize) {
         self.check(node);
-        let process = lock(&self.lives)[node].process.take();
+        let process = lock(&self.incarnations)[node].process.take();
         // This fails only if the test's runtime is shutting down.
         let _ = tokio::task::spawn_blocking(|| drop(process)).await;
     }
@@ -180,11 +180,13 @@ impl Cluster {
     /// There is no such node.
     pub async fn restart(&self, node: usize) -> Result<(), BoxError> {
         self.kill(node).await;
-        let life = self.begin(node).started().await?;
-        let serves = life.node.wait_for(|view| view.status == Status::Serving);
+        let incarnation = self.begin(node).started().await?;
+        let serves = incarnation
+            .node
+            .wait_for(|view| view.status == Status::Serving);
         let serves = timeout(READY_MAX, serves).await.is_ok();
-        let view = life.node.view();
-        lock(&self.lives)[node] = life;
+        let view = incarnation.node.view();
+        lock(&self.incarnations)[node] = incarnation;
         match serves {
             true => Ok(()),
             false => Err(format!("node {node} runs, but does not answer after {READY_MAX:?}; 'heal' ends the partitions of a test. What it sees:\n{view}").into()),
@@ -196,12 +198,17 @@ impl Cluster {
     /// [`power_on`](Self::power_on) restarts them.
     pub async fn power_off(&self) {
         let processes: Vec<Process> = {
-            let mut lives = lock(&self.lives);
-            lives.iter().for_each(|life| life.node.lose_power());
-            let processes = lives.iter_mut().filter_map(|life| life.process.take());
+            let mut incarnations = lock(&self.incarnations);
+            incarnations
+                .iter()
+                .for_each(|incarnation| incarnation.node.lose_power());
+            let processes = incarnations
+                .iter_mut()
+                .filter_map(|incarnation| incarnation.process.take());
             processes.collect()
         };
-        let end = |mut processes: Vec<Process>| processes.iter_mut().for_each(|it| it.lives = None);
+        let end =
+            |mut processes: Vec<Process>| processes.iter_mut().for_each(|it| it.keep_alive = None);
         // This fails only if the test's runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || end(processes)).await;
     }
@@ -220,8 +227,8 @@ impl Cluster {
         }
         let begun: Vec<_> = stopped.iter().map(|node| self.begin(*node)).collect();
         for (node, begun) in stopped.into_iter().zip(begun) {
-            let life = begun.started().await?;
-            lock(&self.lives)[node] = life;
+            let incarnation = begun.started().await?;
+            lock(&self.incarnations)[node] = incarnation;
         }
         self.ready().await
     }
@@ -262,8 +269,8 @@ impl Cluster {
     }
 
     fn running(&self) -> Vec<Node> {
-        let lives = lock(&self.lives);
-        let nodes = lives.iter().map(|life| &life.node);
+        let incarnations = lock(&self.incarnations);
+        let nodes = incarnations.iter().map(|incarnation| &incarnation.node);
         let running = nodes.filter(|node| node.view().status != Status::Leaving);
         running.cloned().collect()
     }
@@ -291,17 +298,20 @@ impl fmt::Debug for Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let mut lives = lock(&self.lives);
+        let mut incarnations = lock(&self.incarnations);
         // Signal all processes first, and then join each.
-        for process in lives.iter_mut().flat_map(|life| &mut life.process) {
-            process.lives = None;
+        for process in incarnations
+            .iter_mut()
+            .flat_map(|incarnation| &mut incarnation.process)
+        {
+            process.keep_alive = None;
         }
-        lives.clear();
+        incarnations.clear();
     }
 }
 
 /// The latest incarnation of a node.
-struct Life {
+struct TestNode {
     node: Node,
     /// None when the node was killed.
     process: Option<Process>,
@@ -311,7 +321,7 @@ struct Life {
 /// has stopped.
 struct Process {
     /// The process runs until this is dropped.
-    lives: Option<oneshot::Sender<()>>,
+    keep_alive: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -322,23 +332,23 @@ struct Begun {
 }
 
 impl Begun {
-    async fn started(self) -> Result<Life, BoxError> {
+    async fn started(self) -> Result<TestNode, BoxError> {
         let node = self.node.await;
         let node =
             node.map_err(|_| "the thread of a node panicked before the node had started")??;
         let process = Some(self.process);
-        Ok(Life { node, process })
+        Ok(TestNode { node, process })
     }
 }
 
 impl Process {
     fn begin(builder: NodeBuilder) -> Begun {
         let (started, node) = oneshot::channel();
-        let (lives, ends) = oneshot::channel();
+        let (keep_alive, ends) = oneshot::channel();
         let thread = thread::spawn(move || run(builder, started, ends));
-        let (lives, thread) = (Some(lives), Some(thread));
+        let (keep_alive, thread) = (Some(keep_alive), Some(thread));
         Begun {
-            process: Self { lives, thread },
+            process: Self { keep_alive, thread },
             node,
         }
     }
@@ -346,7 +356,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.lives = None;
+        self.keep_alive = None;
         if let Some(thread) = self.thread.take() {
             // A panic of the node has already been printed.
             let _ = thread.join();

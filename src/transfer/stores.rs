@@ -107,14 +107,16 @@ impl Merge {
             })
         };
         let absent = self.members().filter(|entry| !is_here(entry));
-        let absent = absent.map(|entry| &entry.life);
+        let absent = absent.map(|entry| &entry.incarnation);
         let absent = absent.chain(self.absent_in_outages());
-        absent.map(|life| life.name.to_string()).collect()
+        absent
+            .map(|incarnation| incarnation.name.to_string())
+            .collect()
     }
 
     /// Whether the backups cover the absent members.
     pub fn is_covered(&self) -> bool {
-        let members = BTreeSet::from_iter(self.members().map(|entry| &entry.life.name));
+        let members = BTreeSet::from_iter(self.members().map(|entry| &entry.incarnation.name));
         let absent = self.absent().len();
         absent < members.len() && absent as u64 <= self.latest().backups
     }
@@ -211,7 +213,7 @@ impl Merge {
                 })
             };
             let absent = outage.absent.iter().filter(move |it| !is_here(it));
-            absent.map(|it| &it.life)
+            absent.map(|it| &it.incarnation)
         })
     }
 

@@ -40,7 +40,7 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
             .map(|id| Member::new(id.clone(), "h:1"))
             .collect(),
         leaving: Vec::new(),
-        terms: Default::default(),
+        cluster_config: Default::default(),
         later: Default::default(),
     };
     let shard = |id: &NodeId| Shard::new(id.clone(), view.clone(), Settings::default());

@@ -50,7 +50,7 @@ pub(crate) struct Fleet {
     /// The unplugged machines. `broken` holds the blocked directions.
     unplugged: Mutex<BTreeSet<String>>,
     broken: Mutex<BTreeSet<(String, String)>>,
-    lives: AtomicUsize,
+    starts: AtomicUsize,
     start: Instant,
     events: Mutex<Vec<(Duration, String)>>,
 }
@@ -71,7 +71,7 @@ impl Fleet {
             frozen: Mutex::default(),
             unplugged: Mutex::default(),
             broken: Mutex::default(),
-            lives: AtomicUsize::new(0),
+            starts: AtomicUsize::new(0),
             start: Instant::now(),
             events: Mutex::default(),
         })
@@ -150,7 +150,7 @@ impl Fleet {
             .option("--backups", &self.plan.backups.to_string());
         spec.options.push("--concurrent".to_owned());
         // Alternate between starts with and without a guardian.
-        if self.lives.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
+        if self.starts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
             spec.options.push("--no-guardian".to_owned());
         }
         spec.namespace = Some(self.machines.file(name));

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
 use statekeeper::protocol::disks::{self, Found, Manifest, Progress, StoreInfo};
 use statekeeper::protocol::members::{
-    Effect, Greeting, Input, Members, Msg, Pong, Refusal, Role, Timings,
+    Effect, Hello, Input, Members, Msg, Pong, Refusal, Role, Timings,
 };
 use statekeeper::protocol::outage::{Absent, Outage};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId, StoreId};
@@ -42,8 +42,11 @@ pub(crate) struct Attack {
     times: u32,
 }
 
-fn member(n: usize, life: u64) -> Member {
-    Member::new(NodeId::new(format!("node{n}@h"), life), format!("h:{n}"))
+fn member(n: usize, incarnation: u64) -> Member {
+    Member::new(
+        NodeId::new(format!("node{n}@h"), incarnation),
+        format!("h:{n}"),
+    )
 }
 
 impl World {
@@ -254,8 +257,8 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
         2 => view.leaving = ids.to_vec(),
         3 => view.members = (0..3_000).map(|n| member(n, 1)).collect(),
         4 => {
-            let life = number(dice, 2);
-            view.members = vec![member(0, life)];
+            let incarnation = number(dice, 2);
+            view.members = vec![member(0, incarnation)];
         }
         5 => drop(view.members.pop()),
         _ => {}
@@ -296,7 +299,7 @@ fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
         ranking.backups = number(dice, 1);
         ranking.members.truncate(dice.between(0, 5) as usize);
         let absent = |dice: &mut Dice| Absent {
-            life: dice.pick(ids).expect("there are some"),
+            incarnation: dice.pick(ids).expect("there are some"),
             store: dice.percent(80).then(|| StoreId(dice.between(0, 5))),
             changes: number(dice, 1),
             until: epoch(dice),
@@ -368,11 +371,11 @@ fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
 }
 
 /// The hello of a node that knows far too many nodes, or the wrong ones.
-fn greeting(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Greeting {
+fn some_hello(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Hello {
     let id = dice.pick(ids).expect("there are some");
     let role = dice.pick(&[Role::Looks, Role::Follows(id.clone()), Role::Member]);
     let known = if dice.percent(10) { 3_000 } else { 8 };
-    Greeting {
+    Hello {
         serial: number(dice, 1),
         role: role.expect("there are some"),
         view: dice.percent(50).then(|| some_view(dice, view, ids)),
@@ -460,7 +463,7 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
         8 => Msg::Refused(Refusal::Evicted {
             known: number(dice, 1),
         }),
-        9 => Msg::Greeting(Box::new(greeting(dice, view, ids))),
+        9 => Msg::Hello(Box::new(some_hello(dice, view, ids))),
         10 => Msg::Farewell {
             epoch,
             handed_over: dice.percent(50),

@@ -80,8 +80,8 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<&'static str, u64>,
 }
 
-fn id(n: usize, life: u64) -> NodeId {
-    NodeId::new(format!("node{n}@h"), life)
+fn id(n: usize, incarnation: u64) -> NodeId {
+    NodeId::new(format!("node{n}@h"), incarnation)
 }
 
 fn member(id: &NodeId) -> Member {
@@ -109,7 +109,7 @@ impl World {
             epoch: Epoch(1),
             members: (0..3).map(|n| member(&id(n, 1))).collect(),
             leaving: Vec::new(),
-            terms: Default::default(),
+            cluster_config: Default::default(),
             later: Default::default(),
         };
         let node = |n: usize| Node {

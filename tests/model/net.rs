@@ -8,7 +8,7 @@ use statekeeper::protocol::engine::{Answer, Msg, Report, Request};
 use statekeeper::protocol::placement::Placement;
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{
-    ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId, Terms,
+    ClusterConfig, ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId,
 };
 use statekeeper::protocol::view::View;
 
@@ -45,16 +45,16 @@ pub static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| {
         .map(|name| member(name, 1))
         .collect();
     members.sort();
-    let everybody = View {
+    let all = View {
         recovery: None,
         cluster: MAIN,
         epoch: Epoch(1),
         members,
         leaving: Vec::new(),
-        terms: Default::default(),
+        cluster_config: Default::default(),
         later: Default::default(),
     };
-    let ranked: Vec<NodeId> = Placement::of(&everybody).ranked(&KEY).cloned().collect();
+    let ranked: Vec<NodeId> = Placement::of(&all).ranked(&KEY).cloned().collect();
     ranked
         .iter()
         .map(|id| member(id.name.as_str(), 1))
@@ -130,9 +130,9 @@ impl Membership {
             epoch: Epoch(u64::from(epoch)),
             members,
             leaving,
-            terms: Terms {
+            cluster_config: ClusterConfig {
                 backups: backups.into(),
-                ..Terms::default()
+                ..ClusterConfig::default()
             },
             later: Default::default(),
         }

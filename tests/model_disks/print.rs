@@ -21,7 +21,7 @@ struct Print<'a> {
     epochs: Vec<u64>,
     /// Epochs of which the rules ask only whether one of `epochs` is earlier.
     bounds: Vec<u64>,
-    lives: [Vec<u64>; NODES],
+    incarnations: [Vec<u64>; NODES],
 }
 
 pub(super) fn fingerprint(world: &World) -> u128 {
@@ -30,7 +30,7 @@ pub(super) fn fingerprint(world: &World) -> u128 {
         bytes: Vec::with_capacity(512),
         epochs: Vec::with_capacity(128),
         bounds: vec![world.promise.changed_in.0],
-        lives: Default::default(),
+        incarnations: Default::default(),
     };
     print.add(&[world.gone, world.harmed, world.mishaps]);
     print.add(&world.promise.words());
@@ -42,8 +42,8 @@ pub(super) fn fingerprint(world: &World) -> u128 {
         print.option(node.stale_view.as_deref(), Print::view);
         print.option(node.process.as_ref(), |it, of| it.process(place, of));
     }
-    for lives in &print.lives {
-        add_ranks(lives, &[], &mut print.bytes);
+    for incarnations in &print.incarnations {
+        add_ranks(incarnations, &[], &mut print.bytes);
     }
     add_ranks(&print.epochs, &print.bounds, &mut print.bytes);
     xxhash_rust::xxh3::xxh3_128(&print.bytes)
@@ -72,7 +72,7 @@ impl Print<'_> {
     fn member(&mut self, member: &Member) {
         let place = place_of(member.store);
         self.add(&[place as u8]);
-        self.lives[place].push(member.id.incarnation);
+        self.incarnations[place].push(member.id.incarnation);
     }
 
     fn disk(&mut self, disk: &Disk) {
@@ -143,7 +143,8 @@ impl Print<'_> {
         self.bounds
             .extend([manifest.begun.0, manifest.purged.0 + 1]);
         let mut entries = Vec::from_iter(&manifest.entries);
-        entries.sort_unstable_by_key(|entry| (place_of(entry.store), entry.life.incarnation));
+        entries
+            .sort_unstable_by_key(|entry| (place_of(entry.store), entry.incarnation.incarnation));
         self.add(&[entries.len() as u8, (manifest.changes == 0).into()]);
         let keeps_previous = manifest
             .losses
@@ -165,7 +166,7 @@ impl Print<'_> {
         );
         self.add(&[place as u8, lead, on_copy.unwrap_or_default()]);
         self.add(&[entry.was_given_up.into(), (entry.changes == 0).into()]);
-        self.lives[place].push(entry.life.incarnation);
+        self.incarnations[place].push(entry.incarnation.incarnation);
         self.epochs.push(entry.until.0);
     }
 

@@ -140,7 +140,9 @@ impl World {
         // and disks, that must never be needed.
         let has_reason = self.harmed != 0 || config.fills;
         let is_accepted = has_reason && there == ALL & !self.gone;
-        let is_harmed = |life: &NodeId| each(self.harmed).any(|it| life.name.as_str() == NAMES[it]);
+        let is_harmed = |incarnation: &NodeId| {
+            each(self.harmed).any(|it| incarnation.name.as_str() == NAMES[it])
+        };
         let is_forgotten = plan.left_out().iter().any(is_harmed);
         let has_outdated = !plan.outdated().is_empty() && !is_forgotten;
         if waits || (config.refuses && plan.is_lossy() || has_outdated) && !is_accepted {
@@ -165,8 +167,8 @@ impl World {
     }
 
     fn start(&mut self, config: &Config, place: Place) {
-        self.lives += 1;
-        let process = Process::start(&self.nodes[place].disk, self.lives, config.planted);
+        self.incarnations += 1;
+        let process = Process::start(&self.nodes[place].disk, self.incarnations, config.planted);
         self.node_mut(place).process = Some(process);
     }
 

@@ -107,7 +107,7 @@ pub(super) struct World {
     pub(super) harmed: Places,
     pub(super) copy: Option<Rc<Disk>>,
     /// How many incarnations have started.
-    pub(super) lives: u64,
+    pub(super) incarnations: u64,
     /// How many faults may still happen.
     pub(super) mishaps: u8,
     pub(super) promise: Promise,
@@ -142,7 +142,7 @@ impl World {
             gone: 0,
             harmed: 0,
             copy: None,
-            lives: 0,
+            incarnations: 0,
             mishaps: config.mishaps,
             promise: Promise::new(),
             wrong: None,
@@ -478,12 +478,12 @@ impl World {
     }
 
     fn drive(&mut self, view: &View, living: Places) -> bool {
-        let mut has_news = false;
+        let mut has_updates = false;
         for place in each(living) {
             let (process, disk) = self.at(place);
-            has_news |= process.drive(disk, view);
+            has_updates |= process.drive(disk, view);
         }
-        has_news
+        has_updates
     }
 
     /// Clients read x whenever they can.

@@ -257,10 +257,12 @@ impl Cluster {
             rankings.truncate(1);
         }
         let entries = &self.proposer().store_info().manifest().entries;
-        let absent = |life: &NodeId| {
-            let entry = entries.iter().find(|entry| entry.life == *life)?;
+        let absent = |incarnation: &NodeId| {
+            let entry = entries
+                .iter()
+                .find(|entry| entry.incarnation == *incarnation)?;
             Some(Absent {
-                life: life.clone(),
+                incarnation: incarnation.clone(),
                 store: entry.store,
                 changes: entry.changes,
                 until: entry.until,

@@ -252,7 +252,7 @@ fn there_is_no_door_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster(
 
 #[test]
 fn another_machine_is_not_even_greeted() {
-    const GREET: &str = r#"
+    const HANDSHAKE: &str = r#"
 import socket, sys
 host, port = sys.argv[1].split(":")
 door = socket.create_connection((host, int(port)))
@@ -273,7 +273,7 @@ except ConnectionError:
     let addr = rest.split_whitespace().next().expect("its address");
     for (machine, answer) in [("a", "sok\n"), ("b", "\n")] {
         let mut python = namespaces::enter(&machines.file(machine), "python3");
-        python.args(["-c", GREET, addr]);
+        python.args(["-c", HANDSHAKE, addr]);
         let ended = run(python, "");
         assert_eq!(ended.stdout, answer, "{ended:?}");
     }

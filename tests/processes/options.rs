@@ -26,8 +26,8 @@ fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
     }
     assert!(failures(&book).is_empty(), "{:?}", failures(&book));
     check_totals(&book, &cluster.node("a"));
-    let news = format!("all members were started with {option} {value}");
-    let is_told = || cluster.sandbox.log("b").contains(&news);
+    let message = format!("all members were started with {option} {value}");
+    let is_told = || cluster.sandbox.log("b").contains(&message);
     wait_until("the log says that it counts now", is_told);
     cluster
 }

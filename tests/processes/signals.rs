@@ -82,7 +82,7 @@ fn code(child: &mut Child) -> Option<i32> {
 }
 
 #[test]
-fn signals_that_come_together_are_one_wish_to_leave() {
+fn signals_that_come_together_are_one_request_to_leave() {
     let cluster = Cluster::calm(3);
     let a = cluster.node("a");
     for (number, together) in [

@@ -111,7 +111,7 @@ pub enum Extra {
         to: usize,
     },
     /// Receives the state from such a cast or call.
-    Hear(News),
+    Hear(StateReport),
     /// Sets a timer, if the handler writes and its actor has no timer.
     Timer {
         after_ms: u64,
@@ -121,7 +121,7 @@ pub enum Extra {
 /// What an actor reports of its state to another: the version, its number of operations, and the
 /// last of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct News {
+pub struct StateReport {
     pub key: usize,
     pub ver: u64,
     pub count: usize,

@@ -133,7 +133,7 @@ pub struct Cluster {
     pub processes: BTreeMap<u64, Process>,
     pub(super) next_process: u64,
     /// The last incarnation at each place.
-    pub lives: BTreeMap<Place, u64>,
+    pub incarnations: BTreeMap<Place, u64>,
     /// The membership record at each place.
     pub files: BTreeMap<Place, Memory>,
     /// The store at each place.
@@ -202,7 +202,7 @@ impl Cluster {
             network: Network::new(),
             processes: BTreeMap::new(),
             next_process: 1,
-            lives: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             files: BTreeMap::new(),
             disks: BTreeMap::new(),
             is_harmed: false,

@@ -379,7 +379,7 @@ impl Cluster {
         disk.log.drain(..rewritten.map_or(0, |(_, first)| first));
         (disk.synced, disk.complete) = (
             disk.log.len(),
-            (in_progress.checkpoint.life, in_progress.began),
+            (in_progress.checkpoint.incarnation, in_progress.began),
         );
         writer.has_records = false;
         if rewritten.is_some() {

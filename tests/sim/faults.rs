@@ -347,7 +347,7 @@ impl Cluster {
             .filter(|place| self.at(*place).is_none())
             .collect();
         if let Some(place) = self.dice.pick(&free)
-            && !self.lives.contains_key(&place)
+            && !self.incarnations.contains_key(&place)
         {
             self.count("joins");
             self.boot(place);

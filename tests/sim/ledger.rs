@@ -397,12 +397,12 @@ impl Unwritten {
                     .manifest()
                     .into_iter()
                     .flat_map(|manifest| &manifest.entries);
-                entries.any(|entry| entry.life == *id && holds(entry))
+                entries.any(|entry| entry.incarnation == *id && holds(entry))
             })
         };
         let has_it = |(place, id): &(Place, NodeId)| {
-            let (life, began) = disks[place].complete;
-            life == id.incarnation && began > self.answered_at
+            let (incarnation, began) = disks[place].complete;
+            incarnation == id.incarnation && began > self.answered_at
                 || disks[place].is_full && others_say(id, &|entry| entry.was_given_up)
         };
         if !members.iter().all(has_it) {

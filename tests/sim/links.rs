@@ -13,11 +13,11 @@ use super::process::Process;
 impl Cluster {
     /// Starts a new incarnation at a place.
     pub fn boot(&mut self, place: Place) -> u64 {
-        let before = self.lives.get(&place).copied();
-        let life = NodeId::next_incarnation(1, before, self.plan.planted);
-        self.lives.insert(place, life);
+        let before = self.incarnations.get(&place).copied();
+        let incarnation = NodeId::next_incarnation(1, before, self.plan.planted);
+        self.incarnations.insert(place, incarnation);
         let mut me = Member::new(
-            NodeId::new(format!("n{place}@h"), life),
+            NodeId::new(format!("n{place}@h"), incarnation),
             format!("h:{place}"),
         );
         if self.plan.has_frontends && place % 2 == 1 {
@@ -73,7 +73,8 @@ impl Cluster {
         self.books.on_disk.may_miss_changes(self.now);
         // The process may have died just as it began a new incarnation, before that was recorded
         // here.
-        self.lives.insert(process.place, process.id().incarnation);
+        self.incarnations
+            .insert(process.place, process.id().incarnation);
         self.log_fault(|| {
             format!(
                 "kill {}{}",

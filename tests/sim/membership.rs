@@ -221,7 +221,7 @@ impl Cluster {
                     )
                 });
                 self.count("new incarnations");
-                self.lives.insert(place, me.id.incarnation);
+                self.incarnations.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.books.losses.gone(id));
                 self.tell_shards(p, &Input::Dissolve { me: me.id, view });
                 for link in self.network.of(p) {

@@ -183,7 +183,7 @@ impl Cluster {
     /// Starts the node at the place `lost`, or one with a new name, sometimes with too little
     /// memory. Returns its place.
     fn replace(&mut self, lost: Place) -> Place {
-        let new = (0..).find(|place| !self.lives.contains_key(place));
+        let new = (0..).find(|place| !self.incarnations.contains_key(place));
         let place = new.filter(|_| self.dice.percent(60)).unwrap_or(lost);
         if self.dice.percent(40) {
             self.budgets.insert(place, 1);

@@ -8,7 +8,7 @@ use statekeeper::protocol::part::{Arrived, Deadline, Effect, Input, Leased, Open
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
 use statekeeper::protocol::{SHARDS, members};
 
-use super::calls::{News, Reply, key, shard_of};
+use super::calls::{Reply, StateReport, key, shard_of};
 use super::cluster::{Cluster, Event, ToMembers};
 use super::invariants::Copies;
 use super::network::{Frame, Page, Payload};
@@ -341,13 +341,13 @@ impl Cluster {
     }
 
     /// Reports to the checker that a shard lets one actor send its state to another.
-    pub(super) fn news_leaves(&mut self, p: u64, news: News) {
-        let (process, key) = (&self.processes[&p], key(news.key));
+    pub(super) fn report_sent(&mut self, p: u64, report: StateReport) {
+        let (process, key) = (&self.processes[&p], key(report.key));
         let driven = &process.shards[shard_of(&key)];
         let is_leased = process.lease(self.now) == Leased::of(driven.engine().view(), true);
         let copies = self.copies(process, &key);
         self.books
-            .news_leaves(&driven.me, news, is_leased, copies.as_ref());
+            .report_sent(&driven.me, report, is_leased, copies.as_ref());
     }
 
     /// Where the copies are of a key that a process owns.

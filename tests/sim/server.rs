@@ -9,7 +9,9 @@ use statekeeper::protocol::part::{Backup, Change, Failure, Retry, TimerChange};
 use statekeeper::protocol::snapshot::Timer;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 
-use super::calls::{Asked, Call, Counted, Extra, News, OpId, Reply, Sort, decode, encode, ring_of};
+use super::calls::{
+    Asked, Call, Counted, Extra, OpId, Reply, Sort, StateReport, decode, encode, ring_of,
+};
 use super::plan::Plan;
 
 /// One activation of an actor on one node.
@@ -42,9 +44,9 @@ pub enum Incident {
     /// The handler panicked, which crashes the actor.
     Crashed,
     /// The handler casts this report to the key `to`.
-    Casts { to: usize, news: News },
+    Casts { to: usize, report: StateReport },
     /// The handler has received the state of another actor.
-    Heard(News),
+    Heard(StateReport),
     /// The handler has got the call of a timer that was due at that time.
     Rang { due_ms: u64 },
     /// The timer of this operation is quarantined, and ends without its handler, since two nodes
@@ -81,7 +83,7 @@ impl Server {
 
     /// The key that the handler of the oldest request calls before it continues, and the report
     /// that it sends.
-    pub fn wants_to_call(&self) -> Option<(usize, News)> {
+    pub fn wants_to_call(&self) -> Option<(usize, StateReport)> {
         let (_, request) = self.queue.front()?;
         let Asked::Call(Call {
             key,
@@ -92,7 +94,7 @@ impl Server {
             return None;
         };
         let is_handled = request.condemned().is_none() && self.backup.of_retry(request).is_none();
-        (is_handled && !self.has_called).then(|| (to, self.news(key)))
+        (is_handled && !self.has_called).then(|| (to, self.report(key)))
     }
 
     /// Handles a request. `failed` has the operations on which a handler has failed.
@@ -166,9 +168,9 @@ impl Server {
         let incident = match call.extra {
             Extra::Cast { to } => Some(Incident::Casts {
                 to,
-                news: self.news(call.key),
+                report: self.report(call.key),
             }),
-            Extra::Hear(news) => Some(Incident::Heard(news)),
+            Extra::Hear(report) => Some(Incident::Heard(report)),
             Extra::None | Extra::Call { .. } | Extra::Timer { .. } => None,
         };
         (ran, incident)
@@ -221,8 +223,8 @@ impl Server {
         })
     }
 
-    fn news(&self, key: usize) -> News {
-        News {
+    fn report(&self, key: usize) -> StateReport {
+        StateReport {
             key,
             ver: self.backup.ver(),
             count: self.state.log.len(),

@@ -5,7 +5,7 @@ use statekeeper::protocol::engine::{Answer, Ran, Request};
 use statekeeper::protocol::part::{Cast, Input};
 use statekeeper::protocol::types::{Epoch, Key};
 
-use super::calls::{Asked, Call, Extra, News, key, shard_of};
+use super::calls::{Asked, Call, Extra, StateReport, key, shard_of};
 use super::clients::PATIENCE;
 use super::cluster::{Cluster, Event};
 use super::process::Leaving;
@@ -110,9 +110,9 @@ impl Cluster {
         self.report(p, key.clone(), ran, token.map(|token| (token, request)));
         match incident {
             Some(Incident::Crashed) => self.server_ends(p, key, instance),
-            Some(Incident::Casts { to, news }) if self.instance(p, &key, instance).is_some() => {
+            Some(Incident::Casts { to, report }) if self.instance(p, &key, instance).is_some() => {
                 self.count("casts of handlers");
-                let (ver, casts) = (news.ver, vec![self.telling(to, news)]);
+                let (ver, casts) = (report.ver, vec![self.telling(to, report)]);
                 self.shard(
                     p,
                     shard_of(&key),
@@ -124,9 +124,9 @@ impl Cluster {
                     },
                 );
             }
-            Some(Incident::Heard(news)) => {
+            Some(Incident::Heard(report)) => {
                 self.count("reports received by actors");
-                self.books.casts.heard(news);
+                self.books.casts.heard(report);
             }
             Some(Incident::Rang { .. }) => self.count("timers fired"),
             Some(Incident::TimerCondemned(op)) => {
@@ -205,18 +205,18 @@ impl Cluster {
             return self.count("handlers that waited in vain");
         }
         if let Some(server) = self.instance(p, &key, instance) {
-            let (to, news) = server.wants_to_call().expect("the handler waits");
+            let (to, report) = server.wants_to_call().expect("the handler waits");
             server.has_called = true;
-            let call = self.telling(to, news);
+            let call = self.telling(to, report);
             self.call_inside(p, call);
             self.run_soon(p, key);
         }
     }
 
     /// A write to the key `to` that carries a state report.
-    fn telling(&mut self, to: usize, news: News) -> Cast {
+    fn telling(&mut self, to: usize, report: StateReport) -> Cast {
         let call = Call {
-            extra: Extra::Hear(news),
+            extra: Extra::Hear(report),
             ..Call::write(to, self.clients.op())
         };
         Cast {
@@ -228,11 +228,11 @@ impl Cluster {
     /// Makes the call of a handler or of a timer. Its answer is ignored.
     pub(super) fn call_inside(&mut self, p: u64, Cast { key, request }: Cast) {
         if let Asked::Call(Call {
-            extra: Extra::Hear(news),
+            extra: Extra::Hear(report),
             ..
         }) = Asked::of(&request)
         {
-            self.news_leaves(p, news);
+            self.report_sent(p, report);
         }
         let (token, shard) = (self.clients.token(), shard_of(&key));
         let input = Input::Cancel {

@@ -21,7 +21,7 @@ pub struct Watcher {
     /// When that request times out, or the node polls again.
     until: u64,
     /// Whether a change notification or a view has arrived since the node last asked.
-    has_news: bool,
+    is_notified: bool,
 }
 
 impl Watcher {
@@ -30,7 +30,7 @@ impl Watcher {
             key,
             token: None,
             until: 0,
-            has_news: false,
+            is_notified: false,
         }
     }
 }
@@ -45,13 +45,14 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let is_due = |it: &&mut Watcher| self.now >= it.until || it.has_news && it.token.is_none();
+        let is_due =
+            |it: &&mut Watcher| self.now >= it.until || it.is_notified && it.token.is_none();
         let Some(watcher) = process.watcher.as_mut().filter(is_due) else {
             return;
         };
         let (at, given_up) = (watcher.key, watcher.token);
         let token = (!self.clients.stopped).then(|| self.clients.token());
-        (watcher.token, watcher.until, watcher.has_news) = (token, self.now + PATIENCE, false);
+        (watcher.token, watcher.until, watcher.is_notified) = (token, self.now + PATIENCE, false);
         let (key, request) = (key(at), requests::watch(&process.id().name));
         let shard = shard_of(&key);
         if let Some(token) = given_up {
@@ -102,7 +103,7 @@ impl Cluster {
     /// Makes the watcher of that process ask again.
     pub(super) fn wake_watcher(&mut self, p: u64) {
         if let Some(watcher) = self.watcher(p) {
-            watcher.has_news = true;
+            watcher.is_notified = true;
             self.pass(p, Event::Follow(p));
         }
     }

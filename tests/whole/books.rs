@@ -116,7 +116,7 @@ impl World {
                 violated.push(checks::L1);
             }
             for dead in node.members.known_dead() {
-                if self.life(dead).is_some_and(|n| {
+                if self.running(dead).is_some_and(|n| {
                     n.members.view().cluster == view.cluster && n.members.view().contains(dead)
                 }) {
                     violated.push(checks::V3);

@@ -35,7 +35,7 @@ impl Cfg {
             ticks: 0,
             fresh: true,
             nodes: Default::default(),
-            lives: [0; PLACES],
+            incarnations: [0; PLACES],
             files: Default::default(),
             links: Default::default(),
             mail: Vec::new(),
@@ -171,11 +171,11 @@ impl Model for Cfg {
                 acts.extend(living().map(Action::Partition));
             }
             if b.restarts > 0 {
-                let gone = |p: &Place| w.node(*p).is_none() && w.lives[*p] > 0;
+                let gone = |p: &Place| w.node(*p).is_none() && w.incarnations[*p] > 0;
                 acts.extend((0..PLACES).filter(gone).map(Action::Restart));
             }
             if b.forgets > 0 {
-                for gone in (0..PLACES).filter(|p| w.node(*p).is_none() && w.lives[*p] > 0) {
+                for gone in (0..PLACES).filter(|p| w.node(*p).is_none() && w.incarnations[*p] > 0) {
                     acts.extend(living().map(|p| Action::Forget(p, gone)));
                 }
             }

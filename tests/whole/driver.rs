@@ -17,10 +17,10 @@ use crate::model::loose;
 impl Cfg {
     /// Starts a process, in a view of its own.
     pub fn start(&self, w: &mut World, at: Place) {
-        let before = (w.lives[at] > 0).then_some(w.lives[at]);
-        w.lives[at] = NodeId::next_incarnation(1, before, self.planted);
-        let me = member(at, w.lives[at]);
-        let cluster = ClusterId(at as u64 * 100 + w.lives[at] + w.now.0);
+        let before = (w.incarnations[at] > 0).then_some(w.incarnations[at]);
+        w.incarnations[at] = NodeId::next_incarnation(1, before, self.planted);
+        let me = member(at, w.incarnations[at]);
+        let cluster = ClusterId(at as u64 * 100 + w.incarnations[at] + w.now.0);
         let mut members = Members::new(me.clone(), cluster, TIMINGS, 1, at as u64);
         members.plant(self.planted);
         let mut memory = Memory::default();
@@ -110,9 +110,9 @@ impl Cfg {
     fn dial(&self, w: &mut World, at: Place, other: Place) {
         if w.node(other).is_some() {
             w.connect(at, other);
-        } else if w.lives[other] > 0 && !w.is_partitioned(at) {
+        } else if w.incarnations[other] > 0 && !w.is_partitioned(at) {
             // Its host refuses the connection.
-            let Member { id, addr, .. } = member(other, w.lives[other]);
+            let Member { id, addr, .. } = member(other, w.incarnations[other]);
             let refused = members::Input::DialRefused {
                 name: id.name,
                 addr,
@@ -126,7 +126,7 @@ impl Cfg {
         w.books.rejoined = true;
         w.lossy = true;
         w.disturbed = w.ticks;
-        w.lives[at] = me.id.incarnation;
+        w.incarnations[at] = me.id.incarnation;
         w.unlink(old, false);
         let Some(node) = w.node(at) else { return };
         let view = node.members.view().clone();
@@ -165,7 +165,7 @@ impl Cfg {
     /// Delivers an item in flight.
     pub fn deliver(&self, w: &mut World, lane: &Lane, item: Item) {
         let (at, from) = (place(&lane.to), lane.from.clone());
-        if w.life(&lane.to).is_none() {
+        if w.running(&lane.to).is_none() {
             return;
         }
         match item {

@@ -181,7 +181,7 @@ pub struct World {
     /// Whether only commands have happened since the last tick.
     pub fresh: bool,
     pub nodes: [Option<Arc<Node>>; PLACES],
-    pub lives: [u64; PLACES],
+    pub incarnations: [u64; PLACES],
     /// The membership record of each node.
     pub files: [Memory; PLACES],
     /// Both directions of every connection.
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// The node with exactly this incarnation, if it runs.
-    pub fn life(&self, id: &NodeId) -> Option<&Node> {
+    pub fn running(&self, id: &NodeId) -> Option<&Node> {
         self.node(place(id)).filter(|n| n.members.me().id == *id)
     }
 
@@ -230,7 +230,7 @@ impl World {
             return false;
         };
         view.members.len() >= 2
-            && view.ids().all(|id| self.life(id).is_some())
+            && view.ids().all(|id| self.running(id).is_some())
             && views.all(|other| other == view)
             && self.living().all(|(_, n)| {
                 n.members.leased_until() > self.now

@@ -100,7 +100,7 @@ fn a_stall_is_marked_while_the_writer_hangs() {
     let (data, writer, _) = start("slow");
     writer.order(Order::Checkpoint(Box::new(Checkpoint {
         number: 1,
-        life: 1,
+        incarnation: 1,
         released: 0,
         manifest: Manifest::default(),
     })));

@@ -139,13 +139,13 @@ impl Log {
 
 /// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
 /// that closes. `crashes` is false if a shell shows crashes to its user anyway: the log then only
-/// names the crash file. `news` is true if no shell shows which nodes join and leave. A log that
+/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave. A log that
 /// shows an alarm being raised also shows it being cleared.
-fn filter(level: Level, crashes: bool, news: bool) -> EnvFilter {
+fn filter(level: Level, crashes: bool, cluster_events: bool) -> EnvFilter {
     EnvFilter::new(match level {
         Level::Off | Level::Error => level.as_str().to_owned(),
         Level::Warn | Level::Info | Level::Debug | Level::Trace => {
-            let news = if news && level == Level::Warn {
+            let cluster_events = if cluster_events && level == Level::Warn {
                 Level::Info.as_str()
             } else {
                 level.as_str()
@@ -157,7 +157,7 @@ fn filter(level: Level, crashes: bool, news: bool) -> EnvFilter {
                 "off,statekeeper::crash[{file}]=warn"
             };
             format!(
-                "warn,ractor=error,ractor_cluster=error,statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={news},statekeeper::alarm=info"
+                "warn,ractor=error,ractor_cluster=error,statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={cluster_events},statekeeper::alarm=info"
             )
         }
     })

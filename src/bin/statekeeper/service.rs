@@ -11,7 +11,7 @@ use statekeeper::{Node, ViewInfo};
 use tokio::time::interval;
 
 /// A message for systemd.
-enum News {
+enum SystemdNotice {
     Ready(String),
     Status(String),
     Alive,
@@ -20,7 +20,7 @@ enum News {
 
 /// The channel to the thread that notifies systemd. systemd may not be reading, so no other thread
 /// blocks on it.
-static TELLER: OnceLock<Sender<News>> = OnceLock::new();
+static TELLER: OnceLock<Sender<SystemdNotice>> = OnceLock::new();
 
 /// Notifies systemd that the node is ready, and of its status from now on. Ready means that the
 /// node is in its cluster or waits for others, not that it serves: the first of three nodes cannot
@@ -29,22 +29,24 @@ pub(crate) fn ready(node: &Node) {
     if std::env::var_os("NOTIFY_SOCKET").is_none_or(|socket| socket.is_empty()) {
         return;
     }
-    let (teller, news) = channel();
+    let (teller, notices) = channel();
     let _ = TELLER.set(teller);
     thread::spawn(move || {
-        for news in news {
-            let told = match &news {
-                News::Ready(status) => notify(&[NotifyState::Ready, NotifyState::Status(status)]),
-                News::Status(status) => notify(&[NotifyState::Status(status)]),
-                News::Alive => notify(&[NotifyState::Watchdog]),
-                News::Stopping => notify(&[NotifyState::Stopping]),
+        for notice in notices {
+            let told = match &notice {
+                SystemdNotice::Ready(status) => {
+                    notify(&[NotifyState::Ready, NotifyState::Status(status)])
+                }
+                SystemdNotice::Status(status) => notify(&[NotifyState::Status(status)]),
+                SystemdNotice::Alive => notify(&[NotifyState::Watchdog]),
+                SystemdNotice::Stopping => notify(&[NotifyState::Stopping]),
             };
             if let Err(error) = told {
                 tracing::warn!(%error, "cannot notify systemd");
             }
         }
     });
-    tell(News::Ready(status(&node.view())));
+    tell(SystemdNotice::Ready(status(&node.view())));
     if let Some(patience) = watchdog_enabled() {
         tokio::spawn(keep_alive(node.clone(), patience));
     }
@@ -53,7 +55,7 @@ pub(crate) fn ready(node: &Node) {
         let mut told = node.view();
         loop {
             told = node.wait_for(|view| *view != told).await;
-            tell(News::Status(status(&told)));
+            tell(SystemdNotice::Status(status(&told)));
         }
     });
 }
@@ -65,19 +67,19 @@ async fn keep_alive(node: Node, patience: Duration) {
     loop {
         beats.tick().await;
         node.respond().await;
-        tell(News::Alive);
+        tell(SystemdNotice::Alive);
     }
 }
 
 /// Notifies systemd that the node is about to leave, which may take some seconds.
 pub(crate) fn stopping() {
-    tell(News::Stopping);
+    tell(SystemdNotice::Stopping);
 }
 
-fn tell(news: News) {
+fn tell(notice: SystemdNotice) {
     if let Some(teller) = TELLER.get() {
         // The thread lives as long as the process.
-        let _ = teller.send(news);
+        let _ = teller.send(notice);
     }
 }
 

@@ -18,7 +18,7 @@ use crate::job;
 const KILLED: i32 = 128;
 /// The debounce window: signals of one kind within it count as one request. The last one may be
 /// late on a busy machine.
-const ONE_WISH: Duration = Duration::from_secs(1);
+const DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// Receives SIGINT, SIGTERM and SIGHUP, which do not kill the process while this exists. A SIGINT
 /// or SIGHUP that was ignored at startup stays ignored.
@@ -63,7 +63,7 @@ impl Signals {
             match (received, first) {
                 (Received::Hangup, _) => {}
                 (_, None) => firsts.push((received, Instant::now())),
-                (_, Some((_, first))) if first.elapsed() < ONE_WISH => {}
+                (_, Some((_, first))) if first.elapsed() < DEBOUNCE => {}
                 (_, Some(_)) => return received,
             }
         }

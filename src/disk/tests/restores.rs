@@ -33,7 +33,7 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
 fn member(data: &Data, node: &str, peers: &[&str], records: &[(&str, &str)]) -> Store {
     let place = Place::take(data.0.path(), &NodeName::new(node)).expect("a place");
     let entry = |name: &str, store_id| MemberEntry {
-        life: NodeId {
+        incarnation: NodeId {
             name: NodeName::new(name),
             incarnation: 1,
         },

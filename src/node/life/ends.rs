@@ -13,7 +13,7 @@ use crate::disk::Limit;
 use crate::error::Stopped;
 use crate::log::{info, warn};
 use crate::net::registry::Claim;
-use crate::protocol::types::{NodeName, Terms};
+use crate::protocol::types::{ClusterConfig, NodeName};
 
 /// Logs the release, the address and the options. A second line reports if the node's previous
 /// process ended without leaving.
@@ -78,7 +78,7 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
 /// The cluster config, and the options that differ from the defaults, as flags of the binary.
 /// Defaults that scale with a container's memory also count as different.
 fn in_force(config: &Config, platform: &Platform) -> String {
-    let shared = options(Terms {
+    let shared = options(ClusterConfig {
         lease: config.timings.lease,
         promise: config.timings.promise,
         backups: config.backups as u64,

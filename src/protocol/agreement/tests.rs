@@ -45,9 +45,9 @@ impl Net {
         }
     }
 
-    fn propose(&mut self, node: usize, wish: &View) {
+    fn propose(&mut self, node: usize, desired: &View) {
         let mut effects = Vec::new();
-        self.nodes[node].propose(wish.clone(), &mut effects);
+        self.nodes[node].propose(desired.clone(), &mut effects);
         self.settle(node, effects);
     }
 
@@ -300,14 +300,14 @@ fn one_ballot_gets_no_vote_for_a_second_view() {
         round: 1,
         node: id("a"),
     };
-    for (wish, votes) in [("ab", 1), ("bc", 0), ("ab", 1)] {
+    for (desired, votes) in [("ab", 1), ("bc", 0), ("ab", 1)] {
         let accept = Msg::Accept {
             ballot: ballot.clone(),
-            view: view(wish),
+            view: view(desired),
         };
         let mut effects = Vec::new();
         b.receive(&id("a"), accept, &[], |_| true, &mut effects);
-        assert_eq!(effects.len(), votes, "{wish}");
+        assert_eq!(effects.len(), votes, "{desired}");
     }
     assert_eq!(b.accepted, Some((ballot, view("ab"))));
 }

@@ -69,7 +69,7 @@ pub(super) struct Checkpoints {
     has_ordered_read: bool,
     /// See [`Checkpoint::released`].
     released: u64,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Checkpoints {
@@ -89,7 +89,7 @@ impl Checkpoints {
             waits: None,
             has_ordered_read: false,
             released: 0,
-            life: 0,
+            incarnation: 0,
         }
     }
 
@@ -227,7 +227,7 @@ impl Checkpoints {
         self.tried_at.get_or_insert(now);
         out.push(Effect::Checkpoint(Box::new(Checkpoint {
             number: number + 1,
-            life: self.life,
+            incarnation: self.incarnation,
             released: self.released,
             manifest: self.manifest().clone(),
         })));
@@ -296,7 +296,7 @@ impl Checkpoints {
 
     pub(super) fn progress(&self, now: Millis) -> Progress {
         let is_mine = |entry: &MemberEntry| {
-            entry.store == Some(self.store.id) && entry.life.incarnation == self.life
+            entry.store == Some(self.store.id) && entry.incarnation.incarnation == self.incarnation
         };
         // Until its first checkpoint, the disk has nothing of this incarnation. If the others
         // expected any changes, they would count the store as lost.
@@ -314,8 +314,8 @@ impl Checkpoints {
     }
 
     /// Sets the incarnation whose memory the checkpoints write.
-    pub(super) fn set_life(&mut self, me: &NodeId) {
-        self.life = me.incarnation;
+    pub(super) fn set_incarnation(&mut self, me: &NodeId) {
+        self.incarnation = me.incarnation;
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {

@@ -87,7 +87,7 @@ pub struct Checkpoint {
     /// The sequence number of the checkpoint in this process, from 1.
     pub number: u64,
     /// The incarnation whose memory is written. A shard of another incarnation writes nothing.
-    pub life: u64,
+    pub incarnation: u64,
     /// The disk removes the records that were dropped before the checkpoint of this number began.
     pub released: u64,
     /// The manifest that ends the checkpoint.

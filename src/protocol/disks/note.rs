@@ -63,7 +63,7 @@ pub struct Manifest {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct MemberEntry {
     /// The incarnation.
-    pub life: NodeId,
+    pub incarnation: NodeId,
     /// Its listen address.
     pub addr: Arc<str>,
     /// Its store, if it had one.
@@ -207,12 +207,13 @@ impl Manifest {
 
     /// Records a view that does not wait for stores.
     pub fn enter(&mut self, view: &View) {
-        (self.cluster, self.epoch, self.backups) = (view.cluster, view.epoch, view.terms.backups);
+        (self.cluster, self.epoch, self.backups) =
+            (view.cluster, view.epoch, view.cluster_config.backups);
         for member in &view.members {
             match self
                 .entries
                 .iter_mut()
-                .find(|entry| entry.life == member.id)
+                .find(|entry| entry.incarnation == member.id)
             {
                 Some(entry) => entry.until = view.epoch,
                 None => self.entries.push(MemberEntry::of(member, view.epoch)),
@@ -237,7 +238,11 @@ impl Manifest {
         if progress.noted == self.epoch {
             self.gc_epoch = self.gc_epoch.max(progress.gc_epoch.min(self.epoch));
         }
-        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.life == *from) {
+        if let Some(entry) = self
+            .entries
+            .iter_mut()
+            .find(|entry| entry.incarnation == *from)
+        {
             entry.changes = progress.changes.saturating_add(progress.is_given_up.into());
             entry.was_given_up = progress.is_given_up;
         }
@@ -264,7 +269,7 @@ impl Manifest {
 impl MemberEntry {
     fn of(member: &Member, until: Epoch) -> Self {
         Self {
-            life: member.id.clone(),
+            incarnation: member.id.clone(),
             addr: Arc::clone(&member.addr),
             store: member.store,
             site: member.site,

@@ -138,13 +138,13 @@ impl<'a> RecoveryPlan<'a> {
         let ours = self.there.iter().filter(|(_, it)| counts(it));
         let mut view = waiting.next(&[], None, &[]).with_restored(Restored {
             epoch,
-            disks: self.lives(counts),
+            disks: self.incarnations(counts),
             memories: self.memories(),
             holders: self.holders(),
             behind: self.behind(),
             missing: self.left_out(),
             is_lossy,
-            previous: self.lives(has_previous),
+            previous: self.incarnations(has_previous),
             changes: ours.map(|(_, it)| (it.id, it.manifest().changes)).collect(),
         });
         if view.tracks_losses() {
@@ -172,7 +172,8 @@ impl<'a> RecoveryPlan<'a> {
             (is_outdated && self.is_readable(store)).then_some(why)
         };
         let there = self.there.iter();
-        let mut outdated = Vec::from_iter(there.filter_map(|(life, it)| Some((*life, why(it)?))));
+        let mut outdated =
+            Vec::from_iter(there.filter_map(|(incarnation, it)| Some((*incarnation, why(it)?))));
         if !outdated.is_empty() && !self.is_lossy() {
             outdated.clear();
         }
@@ -181,18 +182,18 @@ impl<'a> RecoveryPlan<'a> {
 
     /// The incarnations whose memory is used.
     pub fn memories(&self) -> Vec<NodeId> {
-        self.lives(|store| self.has_memory(store))
+        self.incarnations(|store| self.has_memory(store))
     }
 
     /// The incarnations that bring all their copies of the base view.
     pub fn holders(&self) -> Vec<NodeId> {
         let whole = Vec::from_iter(self.entries.iter().filter(|entry| self.is_whole(entry)));
-        self.lives(|store| whole.iter().any(|entry| entry.store == Some(store.id)))
+        self.incarnations(|store| whole.iter().any(|entry| entry.store == Some(store.id)))
     }
 
     /// The incarnations whose stores lack changes, or have been in no view since the base.
     pub fn behind(&self) -> Vec<NodeId> {
-        self.lives(|store| {
+        self.incarnations(|store| {
             let mut entries = self
                 .entries
                 .iter()
@@ -209,7 +210,7 @@ impl<'a> RecoveryPlan<'a> {
 
     /// The members that do not bring everything that they had, each as its last incarnation.
     pub fn missing(&self) -> Vec<&MemberEntry> {
-        self.last_lives(|it| !self.is_brought(it) && !self.had_nothing(it))
+        self.last_incarnations(|it| !self.is_brought(it) && !self.had_nothing(it))
     }
 
     /// The members that the recovering view reports as missing. After a possible loss, these
@@ -222,14 +223,14 @@ impl<'a> RecoveryPlan<'a> {
         };
         entries
             .into_iter()
-            .map(|entry| entry.life.clone())
+            .map(|entry| entry.incarnation.clone())
             .collect()
     }
 
     /// The missing members, and those whose last checkpoint failed.
     fn lacking(&self) -> Vec<&MemberEntry> {
         let missing = self.missing();
-        self.last_lives(|it| missing.contains(&it) || self.has_refused(it))
+        self.last_incarnations(|it| missing.contains(&it) || self.has_refused(it))
     }
 
     /// Whether some actor may have had all its copies on the lacking members.
@@ -272,7 +273,7 @@ impl<'a> RecoveryPlan<'a> {
     }
 
     /// Whether the stores of all members of the latest view are present, and nothing is lost.
-    pub fn has_everybody(&self) -> bool {
+    pub fn has_all_members(&self) -> bool {
         let (there, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
         there == members && !self.is_lossy()
     }
@@ -309,13 +310,13 @@ impl<'a> RecoveryPlan<'a> {
     /// Updates the entry of a missing member: whether its store is present in `epoch`, complete
     /// except for its last changes.
     fn look_for(&self, absent: &Absent, outage: &Outage, epoch: Epoch) -> Absent {
-        let found = self.there.iter().find(|(life, store)| {
+        let found = self.there.iter().find(|(incarnation, store)| {
             let (found, manifest) = (&store.found, store.manifest());
             let is_on_disk = self.has_disk(store)
                 && !found.has_refused
                 && manifest.begun <= absent.until
                 && manifest.changes >= absent.changes;
-            let is_in_memory = absent.back.as_ref() == Some(life) && self.has_memory(store);
+            let is_in_memory = absent.back.as_ref() == Some(incarnation) && self.has_memory(store);
             // The member had just joined, and vanished before its first checkpoint.
             let had_nothing = absent.changes == 0 && is_at_rest(store) && !found.has_refused;
             absent.store == Some(store.id) && (is_on_disk || is_in_memory || had_nothing)
@@ -326,7 +327,7 @@ impl<'a> RecoveryPlan<'a> {
             absent.has_all || self.has_disk(store) && bases.contains(&store.manifest().base)
         };
         Absent {
-            back: found.map(|(life, _)| (*life).clone()),
+            back: found.map(|(incarnation, _)| (*incarnation).clone()),
             has_all: found.is_some_and(|(_, store)| has_all(store)),
             until: found.map_or(absent.until, |_| epoch),
             ..absent.clone()
@@ -351,14 +352,14 @@ impl<'a> RecoveryPlan<'a> {
 
     /// Whether that member's data is present, except for its last changes.
     fn is_brought(&self, entry: &MemberEntry) -> bool {
-        self.there.iter().any(|(life, store)| {
+        self.there.iter().any(|(incarnation, store)| {
             let is_on_disk = self.has_disk(store)
                 && store.manifest().begun <= entry.until
                 && store.manifest().epoch >= self.base
                 && !self.is_behind(store, entry);
             // Since the base, the node may have dropped records from memory that only its disk has
             // kept.
-            let is_in_memory = **life == entry.life
+            let is_in_memory = **incarnation == entry.incarnation
                 && self.has_memory(store)
                 && (self.has_disk(store) || store.manifest().epoch == self.base);
             entry.store == Some(store.id) && (is_on_disk || is_in_memory)
@@ -397,7 +398,8 @@ impl<'a> RecoveryPlan<'a> {
             let has_reason = entry.was_given_up || store.found.is_damaged;
             return (self.is_behind(store, entry) && !has_reason).then_some(Absence::OldCopy);
         }
-        let is_named = |(life, _): &(&NodeId, &StoreInfo)| life.name == entry.life.name;
+        let is_named =
+            |(incarnation, _): &(&NodeId, &StoreInfo)| incarnation.name == entry.incarnation.name;
         Some(match self.there.iter().any(is_named) {
             true => Absence::OtherStore,
             false => Absence::NotThere,
@@ -432,7 +434,7 @@ impl<'a> RecoveryPlan<'a> {
     }
 
     /// The member entries that satisfy the condition, only the last one of each member.
-    fn last_lives(&self, holds: impl Fn(&MemberEntry) -> bool) -> Vec<&MemberEntry> {
+    fn last_incarnations(&self, holds: impl Fn(&MemberEntry) -> bool) -> Vec<&MemberEntry> {
         let entries = self.entries.iter().filter(|entry| holds(entry));
         let by_holder: BTreeMap<_, _> = entries.map(|entry| (holder(entry), entry)).collect();
         by_holder.into_values().collect()
@@ -443,10 +445,11 @@ impl<'a> RecoveryPlan<'a> {
         stores.filter(move |store| entry.store == Some(store.id))
     }
 
-    fn lives(&self, counts: impl Fn(&StoreInfo) -> bool) -> Vec<NodeId> {
+    fn incarnations(&self, counts: impl Fn(&StoreInfo) -> bool) -> Vec<NodeId> {
         let counting = self.there.iter().filter(|(_, store)| counts(store));
-        let lives: BTreeSet<&NodeId> = counting.map(|(life, _)| *life).collect();
-        lives.into_iter().cloned().collect()
+        let incarnations: BTreeSet<&NodeId> =
+            counting.map(|(incarnation, _)| *incarnation).collect();
+        incarnations.into_iter().cloned().collect()
     }
 }
 
@@ -455,7 +458,9 @@ impl<'a> RecoveryPlan<'a> {
 fn merged<'a>(manifests: impl Iterator<Item = &'a Manifest>) -> Vec<MemberEntry> {
     let mut entries: BTreeMap<&NodeId, MemberEntry> = BTreeMap::new();
     for entry in manifests.flat_map(|manifest| &manifest.entries) {
-        let known = entries.entry(&entry.life).or_insert_with(|| entry.clone());
+        let known = entries
+            .entry(&entry.incarnation)
+            .or_insert_with(|| entry.clone());
         known.until = known.until.max(entry.until);
         (known.changes, known.was_given_up) =
             (known.changes, known.was_given_up).max((entry.changes, entry.was_given_up));
@@ -473,5 +478,5 @@ fn is_at_rest(store: &StoreInfo) -> bool {
 
 /// What identifies a member across incarnations: its store, or else its name.
 fn holder(entry: &MemberEntry) -> Result<StoreId, &NodeName> {
-    entry.store.ok_or(&entry.life.name)
+    entry.store.ok_or(&entry.incarnation.name)
 }

@@ -139,8 +139,8 @@ impl Rounds {
         let own = self.with_rounds(own);
         let mut untold = Vec::new();
         for (id, peer) in &mut self.peers {
-            let news = news(own, peer);
-            if std::mem::replace(&mut peer.told, news) != news {
+            let update = urgent_fields(own, peer);
+            if std::mem::replace(&mut peer.told, update) != update {
                 untold.push(id.clone());
             }
         }
@@ -167,7 +167,7 @@ impl Rounds {
 }
 
 /// The fields of our progress whose changes cannot wait for the next heartbeat.
-fn news(own: Progress, peer: &Peer) -> Progress {
+fn urgent_fields(own: Progress, peer: &Peer) -> Progress {
     Progress {
         behind: Millis(0),
         changes: 0,

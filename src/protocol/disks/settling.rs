@@ -86,7 +86,7 @@ impl Gc {
             checkpoints.release(u64::MAX);
         }
         let given_up = rounds.given_up() + usize::from(checkpoints.is_given_up());
-        if !self.is_synced || given_up as u64 > view.terms.backups {
+        if !self.is_synced || given_up as u64 > view.cluster_config.backups {
             return;
         }
         let is_answered = |(round, _): &mut (u64, u64)| {

@@ -130,10 +130,14 @@ fn disks_of(plan: &RecoveryPlan<'_>) -> Vec<NodeId> {
 /// The recovery plan for these stores: whom to wait for, whether data may be lost, and whose stores
 /// are restored.
 fn plan(stores: &[StoreInfo]) -> (Vec<(NodeId, Absence)>, bool, Vec<NodeId>) {
-    let lives = Vec::from_iter(stores.iter().map(|it| id(it.id.0 as usize)));
-    let plan = RecoveryPlan::of(CLUSTER, lives.iter().zip(stores).collect(), Planted::NONE);
+    let incarnations = Vec::from_iter(stores.iter().map(|it| id(it.id.0 as usize)));
+    let plan = RecoveryPlan::of(
+        CLUSTER,
+        incarnations.iter().zip(stores).collect(),
+        Planted::NONE,
+    );
     let awaited = plan.awaited().into_iter();
-    let awaited = awaited.map(|(entry, why)| (entry.life.clone(), why));
+    let awaited = awaited.map(|(entry, why)| (entry.incarnation.clone(), why));
     (awaited.collect(), plan.is_lossy(), disks_of(&plan))
 }
 
@@ -344,9 +348,13 @@ fn a_store_that_was_in_no_view_since_the_base_holds_no_copies() {
     // A sole member does not advance the GC epoch, so the stores of the others are still usable.
     three.install(view(3, &[0]));
     three.pass(Millis(3_000));
-    let (lives, stores) = ([id(0), id(1)], [three.store(0), three.store(1)]);
-    let plan = RecoveryPlan::of(CLUSTER, lives.iter().zip(&stores).collect(), Planted::NONE);
-    assert_eq!(disks_of(&plan), lives);
+    let (incarnations, stores) = ([id(0), id(1)], [three.store(0), three.store(1)]);
+    let plan = RecoveryPlan::of(
+        CLUSTER,
+        incarnations.iter().zip(&stores).collect(),
+        Planted::NONE,
+    );
+    assert_eq!(disks_of(&plan), incarnations);
     assert_eq!((plan.holders(), plan.behind()), (vec![id(0)], vec![id(1)]));
 }
 

@@ -78,7 +78,7 @@ impl Layout {
             self.restart_lineage();
         }
         let placement = Placement::of(&view).plant(planted);
-        let backups = view.terms.backups as usize;
+        let backups = view.cluster_config.backups as usize;
         // With a different number of backups, the keepers of all slots change.
         let is_comparable = is_same_cluster && backups == self.backups;
         let change = Change {

@@ -32,7 +32,7 @@ pub(super) fn leaving(epoch: u64, members: &[&str], leaving: &[&str]) -> View {
         epoch: Epoch(epoch),
         members,
         leaving,
-        terms: Default::default(),
+        cluster_config: Default::default(),
         later: Default::default(),
     }
 }

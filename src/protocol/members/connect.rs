@@ -9,10 +9,10 @@
 
 use super::commands::{Command, Commands};
 use super::contacts::Contacts;
-use super::everybody::Everybody;
+use super::everybody::Bootstrap;
 use super::facts::Facts;
 use super::foreign::Clusters;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::interface::{Effect, Failure, answer};
 use super::messages::Role;
 use crate::protocol::types::{Millis, NodeId, NodeName};
@@ -53,7 +53,7 @@ impl Connects {
         &mut self,
         facts: &Facts,
         contacts: &mut Contacts,
-        greetings: &Greetings,
+        hellos: &Hellos,
         out: &mut Vec<Effect>,
     ) {
         if self.0.is_empty() {
@@ -64,14 +64,14 @@ impl Connects {
         let clusters = Clusters {
             facts,
             contacts,
-            greetings,
+            hellos,
             connects: &self.0,
         };
-        let elsewhere = greetings.iter().filter(|(id, greeting)| {
-            let theirs = greeting.view.as_ref();
+        let elsewhere = hellos.iter().filter(|(id, hello)| {
+            let theirs = hello.view.as_ref();
             theirs.is_some_and(|theirs| match facts.role {
                 Role::Member => theirs.cluster != facts.view.cluster,
-                Role::Looks | Role::Follows(_) => !clusters.may_join(id, greeting, theirs),
+                Role::Looks | Role::Follows(_) => !clusters.may_join(id, hello, theirs),
             })
         });
         let elsewhere: Vec<&NodeId> = elsewhere.map(|(id, _)| id).collect();
@@ -128,12 +128,12 @@ impl Connects {
 }
 
 /// Why `peer` is not in this node's view yet. `unmet` are the members that it has not met.
-pub(super) fn why_late(peer: &NodeId, everybody: &Everybody, unmet: Vec<NodeName>) -> Failure {
-    let greeting = everybody.greetings.of(peer);
-    if greeting.is_some_and(|greeting| everybody.clusters.is_foreign(peer, greeting)) {
+pub(super) fn why_late(peer: &NodeId, bootstrap: &Bootstrap, unmet: Vec<NodeName>) -> Failure {
+    let hello = bootstrap.hellos.of(peer);
+    if hello.is_some_and(|hello| bootstrap.clusters.is_foreign(peer, hello)) {
         return Failure::Established;
     }
-    let mut missing = everybody.missing();
+    let mut missing = bootstrap.missing();
     missing.extend(unmet);
     match missing.is_empty() {
         true => Failure::NoAnswer,

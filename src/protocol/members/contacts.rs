@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::Facts;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::interface::{Effect, Memory};
-use super::messages::{Greeting, Role};
+use super::messages::{Hello, Role};
 use super::sound::VIEW_MAX;
 use crate::protocol::disks::Manifest;
 use crate::protocol::types::{Mark, Member, Millis, NodeId, NodeName};
@@ -96,17 +96,20 @@ impl Contacts {
     /// names a later view or another cluster. The membership record is not fsynced, and is tied to
     /// one node name.
     pub(super) fn recall_manifest(&mut self, now: Millis, manifest: &Manifest) {
-        let is_news = |mark: &Mark| {
+        let is_newer = |mark: &Mark| {
             self.latest
                 .is_none_or(|known| known.cluster == mark.cluster && known < *mark)
         };
-        let Some(mark) = manifest.mark().filter(is_news) else {
+        let Some(mark) = manifest.mark().filter(is_newer) else {
             return;
         };
         self.latest = Some(mark);
         for entry in manifest.members() {
-            self.learn(now, &Member::new(entry.life.clone(), entry.addr.clone()));
-            self.fellows.insert(entry.life.name.clone());
+            self.learn(
+                now,
+                &Member::new(entry.incarnation.clone(), entry.addr.clone()),
+            );
+            self.fellows.insert(entry.incarnation.name.clone());
         }
     }
 
@@ -166,7 +169,7 @@ impl Contacts {
     /// name, the name becomes an alias.
     pub(super) fn learn_alias(&mut self, facts: &Facts, called: &NodeName, peer: &Member) {
         if self
-            .last_life(called)
+            .last_incarnation(called)
             .is_some_and(|id| id.incarnation == NEVER_MET)
         {
             if self.aliases.len() >= NAMES_MAX {
@@ -227,28 +230,28 @@ impl Contacts {
 
     /// Forgets the names that nobody has met and that are no longer on any list: an operator has
     /// corrected the list.
-    pub(super) fn forget_unlisted(&mut self, greetings: &Greetings) {
+    pub(super) fn forget_unlisted(&mut self, hellos: &Hellos) {
         self.contacts.retain(|name, contact| {
             let is_met = contact.member.id.incarnation != NEVER_MET;
-            let has_it = |greeting: &Greeting| match &greeting.listed {
+            let has_it = |hello: &Hello| match &hello.listed {
                 Some(listed) => listed.contains(name),
-                None => greeting.known.iter().any(|member| member.id.name == *name),
+                None => hello.known.iter().any(|member| member.id.name == *name),
             };
-            is_met || contact.listed || greetings.iter().any(|(_, it)| has_it(it))
+            is_met || contact.listed || hellos.iter().any(|(_, it)| has_it(it))
         });
     }
 
     /// Forgets unreachable nodes outside the view: at once if nobody has met them, otherwise after
     /// the absence timeout. Nodes that an operator has named are kept. With `by_number`, nodes are
     /// ephemeral and no name is waited for.
-    pub(super) fn forget_absent(&mut self, facts: &Facts, greetings: &Greetings, by_number: bool) {
+    pub(super) fn forget_absent(&mut self, facts: &Facts, hellos: &Hellos, by_number: bool) {
         let absence = self.absence.unwrap_or(ABSENCE);
         self.contacts.retain(|name, contact| {
             let is_met = contact.member.id.incarnation != NEVER_MET;
             let is_named = contact.listed && !contact.found;
             is_named
                 || facts.view.named(name).is_some()
-                || greetings.has_name(name)
+                || hellos.has_name(name)
                 || is_met && !by_number && facts.now - contact.since < absence
         });
     }
@@ -271,8 +274,11 @@ impl Contacts {
 
     /// The never-met names that have the same address as the given incarnation: a list may refer to
     /// a node by another host name.
-    pub(super) fn other_names_of(&self, life: &NodeId) -> Vec<NodeId> {
-        let addr = self.contacts.get(&life.name).map(|it| &it.member.addr);
+    pub(super) fn other_names_of(&self, incarnation: &NodeId) -> Vec<NodeId> {
+        let addr = self
+            .contacts
+            .get(&incarnation.name)
+            .map(|it| &it.member.addr);
         let same = self
             .known()
             .filter(|it| Some(&it.addr) == addr && !it.addr.is_empty());
@@ -301,7 +307,7 @@ impl Contacts {
     }
 
     /// Carries the names over to this node's next incarnation, which has no links yet.
-    pub(super) fn into_next_life(mut self, now: Millis) -> Self {
+    pub(super) fn into_next_incarnation(mut self, now: Millis) -> Self {
         for contact in self.contacts.values_mut() {
             (contact.since, contact.next) = (now, now);
             // The next incarnation may join another cluster, which expects none of these nodes
@@ -376,8 +382,8 @@ impl Contacts {
 
     /// The last incarnation of each name that is gone permanently.
     pub(super) fn forgotten(&self) -> impl Iterator<Item = NodeId> {
-        let lives = self.forgotten.clone().into_iter();
-        lives.map(|(name, incarnation)| NodeId { name, incarnation })
+        let entries = self.forgotten.clone().into_iter();
+        entries.map(|(name, incarnation)| NodeId { name, incarnation })
     }
 
     /// The names that an operator has given to this node, except those that are gone permanently.
@@ -408,7 +414,7 @@ impl Contacts {
     }
 
     /// The last known incarnation of `name`.
-    pub(super) fn last_life(&self, name: &NodeName) -> Option<&NodeId> {
+    pub(super) fn last_incarnation(&self, name: &NodeName) -> Option<&NodeId> {
         self.contacts.get(name).map(|contact| &contact.member.id)
     }
 
@@ -430,14 +436,14 @@ impl Contacts {
 
     /// Whether `name` is linked or need not be: its last connection attempt was refused, or it is
     /// excused.
-    pub(super) fn was_called(&self, name: &NodeName, greetings: &Greetings) -> bool {
+    pub(super) fn was_called(&self, name: &NodeName, hellos: &Hellos) -> bool {
         let contact = self.contacts.get(name);
-        let linked = greetings.has_name(name);
+        let linked = hellos.has_name(name);
         linked || self.is_excused(name) || contact.is_none_or(|contact| contact.refused)
     }
 
     fn is_forgotten(&self, name: &NodeName) -> bool {
-        let last = self.last_life(name).map_or(0, |id| id.incarnation);
+        let last = self.last_incarnation(name).map_or(0, |id| id.incarnation);
         self.forgotten.get(name).is_some_and(|gone| *gone >= last)
     }
 }

@@ -51,8 +51,8 @@ impl Dead {
     /// address.
     pub(super) fn unproven(&self, view: &View, links: &Links) -> Vec<Member> {
         let is_replaced = |member: &&Member| {
-            let mut lives = links.lives_of(&member.id.name);
-            !self.contains(&member.id) && lives.any(|life| *life > member.id)
+            let mut incarnations = links.incarnations_of(&member.id.name);
+            !self.contains(&member.id) && incarnations.any(|linked| *linked > member.id)
         };
         view.members.iter().filter(is_replaced).cloned().collect()
     }

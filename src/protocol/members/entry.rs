@@ -28,7 +28,7 @@ use super::contacts::Contacts;
 use super::dice::Dice;
 use super::facts::{Facts, PATIENCE_HEARTBEATS};
 use super::foreign::Clusters;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::interface::{Effect, send};
 use super::messages::{Msg, Role};
 use super::sound::INCARNATION_MAX;
@@ -88,22 +88,17 @@ impl Entry {
     }
 
     /// Whether this node's leader can no longer be expected to admit it.
-    pub(super) fn is_hopeless(
-        &self,
-        facts: &Facts,
-        greetings: &Greetings,
-        leader: &NodeId,
-    ) -> bool {
+    pub(super) fn is_hopeless(&self, facts: &Facts, hellos: &Hellos, leader: &NodeId) -> bool {
         let lost = self
             .leader_lost
             .is_some_and(|since| facts.now - since >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS));
-        let gave_up = greetings
+        let gave_up = hellos
             .of(leader)
-            .is_some_and(|greeting| greeting.role != Role::Member && !greeting.leads);
+            .is_some_and(|hello| hello.role != Role::Member && !hello.leads);
         // The leader may have been voted out, and not know it yet.
-        let its = greetings.of(leader);
-        let its = its.and_then(|greeting| greeting.view.as_ref());
-        let mut views = greetings.iter().filter_map(|(_, g)| g.view.as_ref());
+        let its = hellos.of(leader);
+        let its = its.and_then(|hello| hello.view.as_ref());
+        let mut views = hellos.iter().filter_map(|(_, g)| g.view.as_ref());
         let left_out = views.any(|view| {
             let later = |its: &View| its.cluster == view.cluster && its.epoch < view.epoch;
             !view.contains(leader) && its.is_some_and(later)
@@ -142,7 +137,7 @@ impl Entry {
             true => (self.rejoin.streak + 1).min(STREAK_MAX),
             false => 0,
         };
-        let at = facts.now + Millis(facts.terms.started().suspicion.0 << streak);
+        let at = facts.now + Millis(facts.config.started().suspicion.0 << streak);
         self.rejoin = Rejoining {
             streak,
             at,
@@ -151,7 +146,7 @@ impl Entry {
     }
 
     /// Carries the backoff after an eviction or a refusal over to the next incarnation.
-    pub(super) fn next_life(&self) -> Self {
+    pub(super) fn next_incarnation(&self) -> Self {
         Self {
             rejoin: self.rejoin,
             ..Self::default()
@@ -172,7 +167,7 @@ impl Entry {
             || clusters.is_best_score(clusters.score_of(view));
         // Members can reach a newcomer only through links.
         let has_met = waited >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS)
-            || others().all(|name| clusters.contacts.was_called(name, clusters.greetings));
+            || others().all(|name| clusters.contacts.was_called(name, clusters.hellos));
         may_return && is_best && has_met
     }
 }
@@ -203,14 +198,10 @@ pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
 
 /// The last view of the cluster that a bootstrapping leader continues: its own, or else the latest
 /// that a follower remembers.
-pub(super) fn former_cluster(
-    facts: &Facts,
-    contacts: &Contacts,
-    greetings: &Greetings,
-) -> Option<Mark> {
+pub(super) fn former_cluster(facts: &Facts, contacts: &Contacts, hellos: &Hellos) -> Option<Mark> {
     let follows_me = Role::Follows(facts.me.id.clone());
-    let followers = greetings.iter().filter(|(_, it)| it.role == follows_me);
-    let theirs = followers.filter_map(|(_, greeting)| greeting.latest);
+    let followers = hellos.iter().filter(|(_, it)| it.role == follows_me);
+    let theirs = followers.filter_map(|(_, hello)| hello.latest);
     contacts.latest().or_else(|| theirs.max())
 }
 
@@ -227,20 +218,20 @@ pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice
 
 /// The linked member whose cluster is the best match for this node, and its view.
 fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
-    let members = clusters.greetings.iter().filter_map(|(id, greeting)| {
-        let view = greeting.view.as_ref()?;
-        clusters.may_join(id, greeting, view).then_some((id, view))
+    let members = clusters.hellos.iter().filter_map(|(id, hello)| {
+        let view = hello.view.as_ref()?;
+        clusters.may_join(id, hello, view).then_some((id, view))
     });
     members.max_by_key(|(id, view)| (clusters.score_of(view), view.mark(), Reverse(*id)))
 }
 
 /// The first leader that invites this node to bootstrap a cluster.
 fn inviter(clusters: Clusters<'_>) -> Option<&NodeId> {
-    let inviting = clusters.greetings.iter().find(|(id, greeting)| {
-        greeting.invites > 0
-            && greeting.role == Role::Looks
+    let inviting = clusters.hellos.iter().find(|(id, hello)| {
+        hello.invites > 0
+            && hello.role == Role::Looks
             && id.name < clusters.facts.me.id.name
-            && clusters.may_found_with(id, greeting)
+            && clusters.may_found_with(id, hello)
     });
     inviting.map(|(id, _)| id)
 }

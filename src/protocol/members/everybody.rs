@@ -31,15 +31,15 @@
 //!
 //! Rule: **Bootstrap** (bootstrap).
 //!
-//! [`BootstrapState`] owns the invitation. [`Everybody`] lists what the rule reads.
+//! [`BootstrapState`] owns the invitation. [`Bootstrap`] lists what the rule reads.
 
 use std::collections::BTreeSet;
 
 use super::contacts::{Contacts, PAUSE_HEARTBEATS};
 use super::facts::Facts;
 use super::foreign::Clusters;
-use super::greetings::Greetings;
-use super::messages::{Greeting, Role};
+use super::greetings::Hellos;
+use super::messages::{Hello, Role};
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{NodeId, NodeName};
 use crate::protocol::view::View;
@@ -93,7 +93,7 @@ impl BootstrapState {
         self.invitation.as_ref().map(|invitation| invitation.number)
     }
 
-    /// Invites the incarnations from [`Everybody::to_invite`], unless exactly those are invited
+    /// Invites the incarnations from [`Bootstrap::to_invite`], unless exactly those are invited
     /// already. `None` withdraws the invitation.
     pub(super) fn invite(&mut self, asked: Option<Vec<NodeId>>, planted: Planted) {
         let Some(asked) = asked else {
@@ -102,8 +102,9 @@ impl BootstrapState {
         };
         let stands = |invitation: &Invitation| {
             let names = |ids: &[NodeId]| ids.iter().map(|id| id.name.clone()).collect::<Vec<_>>();
-            let any_life = planted.has(Defect::AnyLifeFollows);
-            invitation.asked == asked || any_life && names(&invitation.asked) == names(&asked)
+            let any_incarnation = planted.has(Defect::AnyIncarnationFollows);
+            invitation.asked == asked
+                || any_incarnation && names(&invitation.asked) == names(&asked)
         };
         if !self.invitation.as_ref().is_some_and(stands) {
             self.invitations += 1;
@@ -114,15 +115,15 @@ impl BootstrapState {
 }
 
 /// Computes whom this node has to ask, who is missing, and whether all follow.
-pub(super) struct Everybody<'a> {
+pub(super) struct Bootstrap<'a> {
     pub(super) state: &'a BootstrapState,
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
-    pub(super) greetings: &'a Greetings,
+    pub(super) hellos: &'a Hellos,
     pub(super) clusters: Clusters<'a>,
 }
 
-impl Everybody<'_> {
+impl Bootstrap<'_> {
     /// Whether this node may bootstrap a cluster, or continue its own, once all known nodes follow
     /// it. Among nodes that look for a cluster, the lowest name leads. In a cluster without a
     /// majority, every survivor leads.
@@ -137,7 +138,7 @@ impl Everybody<'_> {
     /// The incarnations to invite, if this node leads and all known nodes have reported that they
     /// can follow.
     pub(super) fn to_invite(&self) -> Option<Vec<NodeId>> {
-        self.is_led_by_me().then(|| self.everybody_there())?
+        self.is_led_by_me().then(|| self.all_present())?
     }
 
     /// Whether all invited nodes follow this node, each in the incarnation that was invited.
@@ -169,8 +170,8 @@ impl Everybody<'_> {
         if self.facts.role != Role::Looks || self.facts.planted.has(Defect::FewBegin) {
             return 0;
         }
-        let others = self.greetings.iter();
-        let others = others.filter(|(_, greeting)| self.can_follow(greeting));
+        let others = self.hellos.iter();
+        let others = others.filter(|(_, hello)| self.can_follow(hello));
         let names: BTreeSet<&NodeName> = others.map(|(id, _)| &id.name).collect();
         self.state.begin_with.saturating_sub(names.len() + 1)
     }
@@ -184,9 +185,8 @@ impl Everybody<'_> {
         }
         let leads = self.is_led_by_me();
         let there = |name: &NodeName| {
-            let mut greetings = self.greetings.iter();
-            greetings
-                .any(|(id, greeting)| id.name == *name && (!leads || self.can_follow(greeting)))
+            let mut hellos = self.hellos.iter();
+            hellos.any(|(id, hello)| id.name == *name && (!leads || self.can_follow(hello)))
         };
         let missing: Vec<NodeName> = self.to_ask().filter(|name| !there(name)).cloned().collect();
         if !missing.is_empty() {
@@ -210,10 +210,10 @@ impl Everybody<'_> {
 
     /// The current incarnations of all names that this node has to ask; `None` if one is missing or
     /// cannot follow.
-    fn everybody_there(&self) -> Option<Vec<NodeId>> {
+    fn all_present(&self) -> Option<Vec<NodeId>> {
         let there = |name: &NodeName| {
-            let mut greetings = self.greetings.of_name(name).rev();
-            let found = greetings.find(|(_, greeting)| self.can_follow(greeting));
+            let mut hellos = self.hellos.of_name(name).rev();
+            let found = hellos.find(|(_, hello)| self.can_follow(hello));
             found.map(|(id, _)| id.clone())
         };
         let all = self.to_ask().count();
@@ -227,29 +227,29 @@ impl Everybody<'_> {
     /// Whether `id` has answered the invitation: it follows this node, or is still in another
     /// cluster.
     fn has_answered(&self, id: &NodeId) -> bool {
-        let greeting = self.greetings.of(id);
-        greeting.is_some_and(|greeting| self.is_answer(id, greeting))
+        let hello = self.hellos.of(id);
+        hello.is_some_and(|hello| self.is_answer(id, hello))
     }
 
     /// Whether the sender has seen this node's invitation, and follows this node or another survivor: all survivors
     /// decide together.
-    fn is_answer(&self, id: &NodeId, greeting: &Greeting) -> bool {
+    fn is_answer(&self, id: &NodeId, hello: &Hello) -> bool {
         let number = self.state.number();
         let seen =
             |(inviter, seen): &(NodeId, u64)| *inviter == self.facts.me.id && Some(*seen) == number;
-        let has_seen = greeting.seen.iter().any(seen);
-        let follows = has_seen && greeting.role != Role::Looks;
-        let stays_away = has_seen && self.clusters.is_foreign(id, greeting);
+        let has_seen = hello.seen.iter().any(seen);
+        let follows = has_seen && hello.role != Role::Looks;
+        let stays_away = has_seen && self.clusters.is_foreign(id, hello);
         self.facts.links.contains(id)
             && (stays_away
-                || self.can_follow(greeting)
-                    && (follows || self.facts.planted.has(Defect::GreetingIsEnough)))
+                || self.can_follow(hello)
+                    && (follows || self.facts.planted.has(Defect::HelloIsEnough)))
     }
 
     /// Whether the sender can follow this node: it is not a member, and follows no node outside
     /// this view.
-    fn can_follow(&self, greeting: &Greeting) -> bool {
-        match &greeting.role {
+    fn can_follow(&self, hello: &Hello) -> bool {
+        match &hello.role {
             Role::Looks => true,
             Role::Follows(leader) => *leader == self.facts.me.id || self.is_fellow(leader),
             Role::Member => false,
@@ -265,14 +265,14 @@ impl Everybody<'_> {
 
     /// Whether an incarnation of `name` is linked and not known dead.
     fn is_there(&self, name: &NodeName) -> bool {
-        let mut lives = self.facts.links.lives_of(name);
-        lives.any(|id| !self.facts.dead.contains(id))
+        let mut incarnations = self.facts.links.incarnations_of(name);
+        incarnations.any(|id| !self.facts.dead.contains(id))
     }
 
     /// The members of the leader's view that are not linked here. The leader may be waiting for them.
     fn unmet_members_of(&self, leader: &NodeId) -> Vec<NodeName> {
-        let view = self.greetings.of(leader);
-        let view = view.and_then(|greeting| greeting.view.as_ref());
+        let view = self.hellos.of(leader);
+        let view = view.and_then(|hello| hello.view.as_ref());
         let names = view.into_iter().flat_map(View::ids).map(|id| &id.name);
         let unmet = names
             .filter(|name| !self.facts.links.has_name(name) && **name != self.facts.me.id.name);

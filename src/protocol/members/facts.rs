@@ -37,7 +37,7 @@ pub(super) struct Facts {
     pub(super) is_degraded: bool,
     /// When this node started, or became a member of this cluster.
     pub(super) joined: Millis,
-    pub(super) terms: InForce,
+    pub(super) config: InForce,
     pub(super) links: Links,
     pub(super) dead: Dead,
     /// The cluster whose records are in this node's store. The node must not discard them for
@@ -57,7 +57,7 @@ impl Facts {
             synced: false,
             is_degraded: false,
             joined: Millis(0),
-            terms: InForce::new(timings, me.terms),
+            config: InForce::new(timings, me.cluster_config),
             links: Links::default(),
             dead: Dead::default(),
             has_records_of: None,
@@ -80,8 +80,8 @@ impl Facts {
     /// Makes this node a member of `view`. `same_line`: whether `view` belongs to the same cluster
     /// as the installed one.
     pub(super) fn install(&mut self, view: View, same_line: bool) {
-        self.terms
-            .install(&view, same_line, self.me.terms, self.planted);
+        self.config
+            .install(&view, same_line, self.me.cluster_config, self.planted);
         self.role = Role::Member;
         self.view = view;
         self.installed = self.now;
@@ -94,7 +94,7 @@ impl Facts {
     /// Records that all copies of the view are in place.
     pub(super) fn on_synced(&mut self) {
         self.synced = true;
-        self.terms.on_synced(&self.view);
+        self.config.on_synced(&self.view);
     }
 
     /// Whether repair needs memory that only a newcomer can provide.
@@ -105,7 +105,7 @@ impl Facts {
 
     /// The timings in force.
     pub(super) fn timings(&self) -> &Timings {
-        self.terms.timings()
+        self.config.timings()
     }
 
     /// The duration of `count` heartbeats.

@@ -51,13 +51,16 @@ pub(super) fn read_neighbour(
     }
     // A record older than the last known incarnation proves nothing: the node may now run on
     // another machine.
-    let runs = neighbour.runs || contacts.last_life(&id.name).is_some_and(|last| last > id);
+    let runs = neighbour.runs
+        || contacts
+            .last_incarnation(&id.name)
+            .is_some_and(|last| last > id);
     contacts.learn_neighbour(&id.name, runs);
     let related = own.is_some() && neighbour.cluster == own;
     let asked = runs && related && !facts.planted.has(Defect::NeighboursUnasked);
     if neighbour.listed {
         contacts.list(facts.now, &neighbour.member);
-    } else if asked || contacts.last_life(&id.name).is_some() {
+    } else if asked || contacts.last_incarnation(&id.name).is_some() {
         contacts.learn(facts.now, &neighbour.member);
     }
     // Only one process at a time can lock the record of a name. So an earlier incarnation has

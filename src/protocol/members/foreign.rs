@@ -43,8 +43,8 @@ use std::collections::BTreeSet;
 use super::commands::Commands;
 use super::contacts::Contacts;
 use super::facts::Facts;
-use super::greetings::Greetings;
-use super::messages::{Greeting, Role};
+use super::greetings::Hellos;
+use super::messages::{Hello, Role};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{ClusterId, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -54,41 +54,41 @@ use crate::protocol::view::View;
 pub(super) struct Clusters<'a> {
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
-    pub(super) greetings: &'a Greetings,
+    pub(super) hellos: &'a Hellos,
     /// The peers of the pending `connect` commands.
     pub(super) connects: &'a Commands<NodeId>,
 }
 
 impl Clusters<'_> {
     /// Whether the sender belongs to another cluster than this node.
-    pub(super) fn is_foreign(&self, id: &NodeId, greeting: &Greeting) -> bool {
-        let Some(theirs) = cluster_of(greeting) else {
+    pub(super) fn is_foreign(&self, id: &NodeId, hello: &Hello) -> bool {
+        let Some(theirs) = cluster_of(hello) else {
             return false;
         };
         // A node that asks to join this cluster gives up its own.
-        let joins_us = match &greeting.role {
+        let joins_us = match &hello.role {
             Role::Follows(leader) => self.facts.view.contains(leader),
             Role::Looks | Role::Member => false,
         };
         if joins_us || self.facts.planted.has(Defect::ForeignFollowed) {
             return false;
         }
-        let knows_it = self.contacts.last_life(&id.name).is_some();
+        let knows_it = self.contacts.last_incarnation(&id.name).is_some();
         match self.own_cluster() {
             Some(own) if own == theirs => false,
             Some(_) => {
-                let knows_me = greeting
+                let knows_me = hello
                     .known
                     .iter()
                     .any(|m| m.id.name == self.facts.me.id.name);
-                let both_look = self.facts.role != Role::Member && greeting.role != Role::Member;
-                let its_store = greeting.store.as_ref();
+                let both_look = self.facts.role != Role::Member && hello.role != Role::Member;
+                let its_store = hello.store.as_ref();
                 let has_records =
                     self.has_records() || its_store.is_some_and(|it| it.has_records_of(theirs));
                 !(both_look && knows_it && knows_me) || has_records || self.is_alive(theirs)
             }
-            None => match &greeting.view {
-                Some(view) => !self.is_wanted_in(id, greeting, view),
+            None => match &hello.view {
+                Some(view) => !self.is_wanted_in(id, hello, view),
                 None => !knows_it && self.listed().next().is_some(),
             },
         }
@@ -96,35 +96,35 @@ impl Clusters<'_> {
 
     /// Whether `name` is linked and belongs to another cluster.
     pub(super) fn is_elsewhere(&self, name: &NodeName) -> bool {
-        let mut lives = self.greetings.of_name(name);
-        self.own_cluster().is_some() && lives.any(|(id, greeting)| self.is_foreign(id, greeting))
+        let mut incarnations = self.hellos.of_name(name);
+        self.own_cluster().is_some() && incarnations.any(|(id, hello)| self.is_foreign(id, hello))
     }
 
     /// The linked nodes that this node knows by name and that belong to another cluster.
     pub(super) fn elsewhere(&self) -> impl Iterator<Item = &NodeId> {
         let has_cluster = self.own_cluster().is_some();
-        let greetings = self.greetings.iter().filter(move |_| has_cluster);
-        let foreign = greetings.filter(|(id, greeting)| {
-            self.contacts.last_life(&id.name).is_some() && self.is_foreign(id, greeting)
+        let hellos = self.hellos.iter().filter(move |_| has_cluster);
+        let foreign = hellos.filter(|(id, hello)| {
+            self.contacts.last_incarnation(&id.name).is_some() && self.is_foreign(id, hello)
         });
         foreign.map(|(id, _)| id)
     }
 
     /// Whether this node, which looks for a cluster, may follow a member of `view`.
-    pub(super) fn may_join(&self, id: &NodeId, greeting: &Greeting, view: &View) -> bool {
+    pub(super) fn may_join(&self, id: &NodeId, hello: &Hello, view: &View) -> bool {
         match self.own_cluster() {
             _ if self.facts.planted.has(Defect::ForeignFollowed) => true,
             Some(own) if own == view.cluster => true,
-            Some(_) => self.is_last_of_cluster(Some(view)) && self.is_wanted_in(id, greeting, view),
-            None => self.is_wanted_in(id, greeting, view),
+            Some(_) => self.is_last_of_cluster(Some(view)) && self.is_wanted_in(id, hello, view),
+            None => self.is_wanted_in(id, hello, view),
         }
     }
 
     /// Whether this node may follow a leader that bootstraps a cluster.
-    pub(super) fn may_found_with(&self, leader: &NodeId, greeting: &Greeting) -> bool {
-        let (own, theirs) = (self.own_cluster(), cluster_of(greeting));
+    pub(super) fn may_found_with(&self, leader: &NodeId, hello: &Hello) -> bool {
+        let (own, theirs) = (self.own_cluster(), cluster_of(hello));
         let is_own = own.is_none() || theirs.is_none() || own == theirs;
-        !self.is_foreign(leader, greeting) && (is_own || self.is_last_of_cluster(None))
+        !self.is_foreign(leader, hello) && (is_own || self.is_last_of_cluster(None))
     }
 
     /// How many nodes on this node's list are in `view`, or are rejoining its cluster. This node's
@@ -142,7 +142,7 @@ impl Clusters<'_> {
 
     /// Whether no other cluster can contain more than `score` nodes of this node's list.
     pub(super) fn is_best_score(&self, score: usize) -> bool {
-        let was_called = |name| self.contacts.was_called(name, self.greetings);
+        let was_called = |name| self.contacts.was_called(name, self.hellos);
         self.facts.planted.has(Defect::ForeignFollowed)
             || score > self.listed().count() / 2
             || self.listed().all(was_called)
@@ -155,8 +155,8 @@ impl Clusters<'_> {
     /// holds data of those clusters. If the leader died early and this node still looked for its
     /// former cluster, it would bootstrap that cluster again beside the new one.
     pub(super) fn moves_with(&self, leader: &NodeId, founded: &View) -> bool {
-        let (before, own) = (self.greetings.of(leader), self.contacts.latest());
-        let looked = before.is_some_and(|greeting| greeting.view.is_none());
+        let (before, own) = (self.hellos.of(leader), self.contacts.latest());
+        let looked = before.is_some_and(|hello| hello.view.is_none());
         let is_other = own.is_some_and(|own| own.cluster != founded.cluster);
         looked && is_other && self.facts.follows(leader)
     }
@@ -185,15 +185,15 @@ impl Clusters<'_> {
     /// a cluster has no data either.
     fn is_last_of_cluster(&self, other: Option<&View>) -> bool {
         let is_gone = |name: &&NodeName| {
-            let mut greetings = self.greetings.of_name(name);
-            let without_data = |greeting: &Greeting| match &greeting.view {
+            let mut hellos = self.hellos.of_name(name);
+            let without_data = |hello: &Hello| match &hello.view {
                 Some(view) => Some(view.cluster) != self.own_cluster(),
                 None => other.is_none(),
             };
             **name == self.facts.me.id.name
                 || self.contacts.is_excused(name)
                 || other.is_some_and(|view| view.named(name).is_some())
-                || greetings.any(|(_, greeting)| without_data(greeting))
+                || hellos.any(|(_, hello)| without_data(hello))
         };
         !self.has_records() && self.contacts.fellows().iter().all(|name| is_gone(&name))
     }
@@ -205,10 +205,10 @@ impl Clusters<'_> {
 
     /// Whether this node belongs in `view`: its list names a member or is empty, an operator has
     /// run `connect`, or the members want it back.
-    fn is_wanted_in(&self, id: &NodeId, greeting: &Greeting, view: &View) -> bool {
+    fn is_wanted_in(&self, id: &NodeId, hello: &Hello, view: &View) -> bool {
         self.listed().next().is_none()
             || self.score_of(view) > 0
-            || greeting.wants.contains(&self.facts.me.id.name)
+            || hello.wants.contains(&self.facts.me.id.name)
             || self.connects.iter().any(|connect| connect.about == *id)
     }
 
@@ -218,14 +218,14 @@ impl Clusters<'_> {
 
     /// Whether a linked node called `name` belongs to `cluster`, even if it is only rejoining.
     fn is_of(&self, name: &NodeName, cluster: ClusterId) -> bool {
-        let mut greetings = self.greetings.iter();
-        greetings.any(|(id, greeting)| id.name == *name && cluster_of(greeting) == Some(cluster))
+        let mut hellos = self.hellos.iter();
+        hellos.any(|(id, hello)| id.name == *name && cluster_of(hello) == Some(cluster))
     }
 
     /// Whether any linked node is a member of `cluster`.
     fn is_alive(&self, cluster: ClusterId) -> bool {
-        let mut greetings = self.greetings.iter();
-        greetings.any(|(_, greeting)| greeting.view.as_ref().is_some_and(|v| v.cluster == cluster))
+        let mut hellos = self.hellos.iter();
+        hellos.any(|(_, hello)| hello.view.as_ref().is_some_and(|v| v.cluster == cluster))
     }
 }
 
@@ -241,38 +241,38 @@ impl Doubts {
         from: &NodeId,
         facts: &Facts,
         contacts: &mut Contacts,
-        greetings: &Greetings,
+        hellos: &Hellos,
         connects: &Commands<NodeId>,
     ) {
-        let Some(greeting) = greetings.of(from) else {
+        let Some(hello) = hellos.of(from) else {
             return;
         };
         let clusters = Clusters {
             facts,
             contacts,
-            greetings,
+            hellos,
             connects,
         };
-        if clusters.is_foreign(from, greeting) {
+        if clusters.is_foreign(from, hello) {
             self.0.insert(from.clone());
             return contacts.drop_hearsay(&from.name);
         }
         self.0.remove(from);
         // A new node that is unknown here may have the list of another cluster.
-        let is_new = cluster_of(greeting).is_none() && contacts.last_life(&from.name).is_none();
+        let is_new = cluster_of(hello).is_none() && contacts.last_incarnation(&from.name).is_none();
         let tells_ours = clusters.own_cluster().is_none() || !is_new;
         if tells_ours && !facts.planted.has(Defect::NamesUntold) {
-            for member in &greeting.known {
+            for member in &hello.known {
                 contacts.learn(facts.now, member);
             }
         }
         if let Some(sender) = facts.links.get(from) {
             contacts.learn(facts.now, sender);
         }
-        for id in &greeting.forgotten {
+        for id in &hello.forgotten {
             contacts.forget(id);
         }
-        if let Some(mark) = greeting.latest.filter(|_| facts.role != Role::Member) {
+        if let Some(mark) = hello.latest.filter(|_| facts.role != Role::Member) {
             contacts.learn_mark(mark);
         }
     }
@@ -287,9 +287,9 @@ impl Doubts {
 }
 
 /// The cluster that the sender belongs to.
-fn cluster_of(greeting: &Greeting) -> Option<ClusterId> {
-    let view = greeting.view.as_ref().map(|view| view.cluster);
-    view.or(greeting.latest.map(|latest| latest.cluster))
+fn cluster_of(hello: &Hello) -> Option<ClusterId> {
+    let view = hello.view.as_ref().map(|view| view.cluster);
+    view.or(hello.latest.map(|latest| latest.cluster))
 }
 
 #[cfg(test)]

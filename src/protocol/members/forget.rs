@@ -11,7 +11,7 @@ use super::contacts::Contacts;
 use super::facts::Facts;
 use super::health::Health;
 use super::interface::{Effect, Failure};
-use super::messages::Greeting;
+use super::messages::Hello;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -37,7 +37,7 @@ impl Forgets {
         let mut members = Vec::new();
         for name in names {
             let member = facts.view.named(name).map(|m| &m.id);
-            if let Some(last) = member.max(contacts.last_life(name)).cloned() {
+            if let Some(last) = member.max(contacts.last_incarnation(name)).cloned() {
                 contacts.forget(&last);
             }
             members.extend(member.cloned());
@@ -77,9 +77,9 @@ impl Forgets {
 
 /// The members that an operator has declared dead on the sender. An operator can forget a member on
 /// any node, even on one that is about to join.
-pub(super) fn vouched_for(facts: &Facts, health: &Health, greeting: &Greeting) -> Vec<NodeId> {
+pub(super) fn vouched_for(facts: &Facts, health: &Health, hello: &Hello) -> Vec<NodeId> {
     let is_gone = |id: &&NodeId| facts.view.contains(id) && !health.heard_lately(facts, id);
-    greeting.forgotten.iter().filter(is_gone).cloned().collect()
+    hello.forgotten.iter().filter(is_gone).cloned().collect()
 }
 
 /// Why `name` cannot be forgotten, if it cannot.
@@ -90,7 +90,7 @@ fn objection(
     name: &NodeName,
 ) -> Option<Failure> {
     let member = facts.view.named(name).map(|m| &m.id);
-    let lives = match member {
+    let is_alive = match member {
         // A member that has been silent for one lease is reported as missing. From then on the
         // operator is trusted.
         Some(id) => health.seems_alive(facts, id) && health.heard_lately(facts, id),
@@ -98,10 +98,10 @@ fn objection(
     };
     if *name == facts.me.id.name {
         Some(Failure::Myself)
-    } else if lives {
+    } else if is_alive {
         Some(Failure::Alive(name.clone()))
     } else {
-        let known = member.or(contacts.last_life(name));
+        let known = member.or(contacts.last_incarnation(name));
         known.is_none().then(|| Failure::Unknown(name.clone()))
     }
 }

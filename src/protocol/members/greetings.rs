@@ -5,7 +5,7 @@
 //! A node resends its whole hello whenever it changes, so the loss of an earlier hello does not
 //! matter.
 //!
-//! [`Greetings`] owns the hellos received from and sent to each linked node, and drops them when
+//! [`Hellos`] owns the hellos received from and sent to each linked node, and drops them when
 //! the link ends. It reads the facts and the failure detector.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,38 +13,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::Facts;
 use super::health::Health;
 use super::interface::{Effect, send};
-use super::messages::{Greeting, Msg};
+use super::messages::{Hello, Msg};
 use super::sound::EPOCH_MAX;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
 /// The interval, in heartbeats, at which an unchanged hello is retransmitted.
-pub(super) const GREETING_HEARTBEATS: u64 = 5;
+pub(super) const HELLO_HEARTBEATS: u64 = 5;
 /// The idle timeout, in heartbeats, of the link to a node outside the view. Such nodes retransmit
 /// their hellos several times within it.
 const SILENCE_HEARTBEATS: u64 = 20;
 
 /// The hellos that this node has received and sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Greetings {
+pub(super) struct Hellos {
     /// The last hello of each linked node.
-    received: BTreeMap<NodeId, Greeting>,
+    received: BTreeMap<NodeId, Hello>,
     /// The last invitation of each linked node.
     invitations: BTreeMap<NodeId, u64>,
     /// When each linked node outside the view was last heard.
     heard: BTreeMap<NodeId, Millis>,
     /// This node's hello, as last sent.
-    own: Option<Greeting>,
+    own: Option<Hello>,
     /// The serial of the last hello sent to each linked node.
     sent: BTreeMap<NodeId, u64>,
 }
 
-impl Greetings {
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&NodeId, &Greeting)> {
+impl Hellos {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&NodeId, &Hello)> {
         self.received.iter()
     }
 
     /// The hello of exactly this incarnation.
-    pub(super) fn of(&self, id: &NodeId) -> Option<&Greeting> {
+    pub(super) fn of(&self, id: &NodeId) -> Option<&Hello> {
         self.received.get(id)
     }
 
@@ -52,12 +52,12 @@ impl Greetings {
     pub(super) fn of_name(
         &self,
         name: &NodeName,
-    ) -> impl DoubleEndedIterator<Item = (&NodeId, &Greeting)> {
-        let life = |incarnation| NodeId {
+    ) -> impl DoubleEndedIterator<Item = (&NodeId, &Hello)> {
+        let id = |incarnation| NodeId {
             name: name.clone(),
             incarnation,
         };
-        self.received.range(life(0)..=life(u64::MAX))
+        self.received.range(id(0)..=id(u64::MAX))
     }
 
     /// Whether any linked incarnation of `name` has sent a hello.
@@ -71,38 +71,33 @@ impl Greetings {
     }
 
     /// Whether this hello, or a later one from its sender, has arrived already.
-    pub(super) fn is_outdated(&self, from: &NodeId, greeting: &Greeting) -> bool {
-        self.of(from).is_some_and(|it| it.serial >= greeting.serial)
+    pub(super) fn is_outdated(&self, from: &NodeId, hello: &Hello) -> bool {
+        self.of(from).is_some_and(|it| it.serial >= hello.serial)
     }
 
-    pub(super) fn insert(&mut self, from: &NodeId, mut greeting: Greeting) {
+    pub(super) fn insert(&mut self, from: &NodeId, mut hello: Hello) {
         // No correct cluster reaches such an epoch. Continuing from it would soon exceed what other
         // nodes accept.
-        greeting.latest = greeting.latest.filter(|it| it.epoch.0 < EPOCH_MAX / 2);
-        if greeting.invites > 0 {
-            self.invitations.insert(from.clone(), greeting.invites);
+        hello.latest = hello.latest.filter(|it| it.epoch.0 < EPOCH_MAX / 2);
+        if hello.invites > 0 {
+            self.invitations.insert(from.clone(), hello.invites);
         }
-        self.received.insert(from.clone(), greeting);
+        self.received.insert(from.clone(), hello);
     }
 
     /// Assigns a serial to this node's hello, and sends the hello to those in `audience` that do
     /// not have it yet.
-    pub(super) fn send(
-        &mut self,
-        mut greeting: Greeting,
-        audience: &[NodeId],
-        out: &mut Vec<Effect>,
-    ) {
-        greeting.serial = self.own.as_ref().map_or(0, |own| own.serial);
-        if self.own.as_ref() != Some(&greeting) {
-            greeting.serial += 1;
+    pub(super) fn send(&mut self, mut hello: Hello, audience: &[NodeId], out: &mut Vec<Effect>) {
+        hello.serial = self.own.as_ref().map_or(0, |own| own.serial);
+        if self.own.as_ref() != Some(&hello) {
+            hello.serial += 1;
         }
         for peer in audience {
-            if self.sent.insert(peer.clone(), greeting.serial) != Some(greeting.serial) {
-                out.push(send(peer, Msg::Greeting(Box::new(greeting.clone()))));
+            if self.sent.insert(peer.clone(), hello.serial) != Some(hello.serial) {
+                out.push(send(peer, Msg::Hello(Box::new(hello.clone()))));
             }
         }
-        self.own = Some(greeting);
+        self.own = Some(hello);
     }
 
     /// Makes the next [`Self::send`] retransmit to all, since hellos can be lost.

@@ -52,7 +52,7 @@ impl Heartbeat {
     }
 
     /// Carries only the schedule over to the next incarnation.
-    pub(super) fn next_life(&self) -> Self {
+    pub(super) fn next_incarnation(&self) -> Self {
         Self {
             next: self.next,
             count: self.count,

@@ -132,7 +132,7 @@ pub(super) fn say_farewell(
 /// Whether this node may be marked as leaving: enough other active members remain to hold all
 /// copies.
 fn may_be_leaving(facts: &Facts) -> bool {
-    facts.view.active().count() > facts.terms.backups() + 1
+    facts.view.active().count() > facts.config.backups() + 1
 }
 
 /// Whether the remaining members can decide the next view after this node, and all leavers before

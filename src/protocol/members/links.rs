@@ -20,7 +20,7 @@ impl Links {
             out.push(Effect::Hangup(id.clone()));
             return false;
         }
-        let earlier = self.lives_of(&id.name).filter(|life| *life < id);
+        let earlier = self.incarnations_of(&id.name).filter(|linked| *linked < id);
         out.extend(earlier.cloned().map(Effect::Hangup));
         self.0.insert(id.clone(), peer.clone());
         true
@@ -42,12 +42,12 @@ impl Links {
         self.0.keys()
     }
 
-    pub(super) fn lives_of(&self, name: &NodeName) -> impl Iterator<Item = &NodeId> {
+    pub(super) fn incarnations_of(&self, name: &NodeName) -> impl Iterator<Item = &NodeId> {
         self.ids().filter(move |id| id.name == *name)
     }
 
     /// Whether any incarnation of `name` is linked.
     pub(super) fn has_name(&self, name: &NodeName) -> bool {
-        self.lives_of(name).next().is_some()
+        self.incarnations_of(name).next().is_some()
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use super::copies::Copies;
 use super::facts::Facts;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::health::Health;
 use super::interface::{Effect, Failure, send};
 use super::messages::Msg;
@@ -186,11 +186,11 @@ impl Losses {
         let mut copies = self.copies.clone();
         copies.vanish(&vanished, &next);
         let after_loss = self.may_have_served(&next, &vanished, after_loss);
-        if vanished.is_empty() || copies.stand(facts.terms.backups(), &next) && !after_loss {
+        if vanished.is_empty() || copies.stand(facts.config.backups(), &next) && !after_loss {
             return next;
         }
         let goes_on = facts.planted.has(Defect::SurvivorsGoOn);
-        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
+        let refuses = facts.config.on_possible_loss() == OnPossibleLoss::Refuse;
         if !next.has_stores() || goes_on && !refuses {
             if next.tracks_losses() {
                 next.report_loss((next.epoch, copies.vanished().cloned().collect()));
@@ -256,7 +256,7 @@ impl Losses {
     /// Refuses to bootstrap a cluster if an operator has yet to accept the loss of the `former`
     /// one. Returns whether it refuses.
     pub(super) fn refuse_founding(&mut self, facts: &Facts, former: Option<Epoch>) -> bool {
-        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
+        let refuses = facts.config.on_possible_loss() == OnPossibleLoss::Refuse
             && former > self.accepted
             && !facts.planted.has(Defect::LossUntold);
         if refuses {
@@ -276,11 +276,11 @@ impl Losses {
     pub(super) fn accept(
         &mut self,
         facts: &Facts,
-        greetings: &Greetings,
+        hellos: &Hellos,
         token: u64,
         out: &mut Vec<Effect>,
     ) {
-        let theirs = greetings.iter().filter_map(|(_, g)| g.refuses);
+        let theirs = hellos.iter().filter_map(|(_, g)| g.refuses);
         let reported = std::mem::take(&mut self.reports)
             .pop()
             .map(|(epoch, _)| epoch);
@@ -308,7 +308,7 @@ impl Losses {
     }
 
     /// Carries the reports and the operator's acceptance over to the next incarnation.
-    pub(super) fn into_next_life(self) -> Self {
+    pub(super) fn into_next_incarnation(self) -> Self {
         Self {
             reports: self.reports,
             accepted: self.accepted,
@@ -339,13 +339,13 @@ impl Losses {
     ) {
         let view = &facts.view;
         let after_loss = self.may_have_served(view, vanished, after_loss);
-        let refuses = facts.terms.on_possible_loss() == OnPossibleLoss::Refuse;
+        let refuses = facts.config.on_possible_loss() == OnPossibleLoss::Refuse;
         // With a real loss this view would wait for stores. So its proposer must know of a barrier
         // that this node has not learnt of.
         let is_judged = refuses && view.has_stores();
         if vanished.is_empty()
             || is_judged
-            || self.copies.stand(facts.terms.backups(), view) && !after_loss
+            || self.copies.stand(facts.config.backups(), view) && !after_loss
         {
             return;
         }

@@ -11,11 +11,11 @@ use super::connect::Connects;
 use super::contacts::Contacts;
 use super::dice::Dice;
 use super::entry::Entry;
-use super::everybody::{BootstrapState, Everybody};
+use super::everybody::{Bootstrap, BootstrapState};
 use super::facts::Facts;
 use super::foreign::{Clusters, Doubts};
 use super::forget::Forgets;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::health::Health;
 use super::heartbeat::{Heartbeat, Pinger};
 use super::interface::Memory;
@@ -28,11 +28,11 @@ use super::serving::Serving;
 use super::terms::{InForce, Timings};
 use super::turn::Turn;
 use super::vote::Vote;
-use super::wish::Wishes;
+use super::wish::ViewPlanner;
 use crate::protocol::defect::Planted;
 use crate::protocol::disks::{Disks, StoreInfo};
 use crate::protocol::lease::Lease;
-use crate::protocol::types::{ClusterId, Member, Millis, OnPossibleLoss, Terms};
+use crate::protocol::types::{ClusterConfig, ClusterId, Member, Millis, OnPossibleLoss};
 use crate::protocol::view::View;
 
 mod folders;
@@ -54,7 +54,7 @@ pub struct Members {
     lease: Lease,
     serving: Serving,
 
-    wishes: Wishes,
+    planner: ViewPlanner,
     turn: Turn,
     vote: Vote,
     outvoted: Option<Outvoted>,
@@ -64,7 +64,7 @@ pub struct Members {
     outages: Outages,
 
     contacts: Contacts,
-    greetings: Greetings,
+    hellos: Hellos,
     doubts: Doubts,
     bootstrap_state: BootstrapState,
     entry: Entry,
@@ -100,11 +100,11 @@ impl Members {
         backups: usize,
         seed: u64,
     ) -> Self {
-        me.terms = Terms {
+        me.cluster_config = ClusterConfig {
             lease: timings.lease,
             promise: timings.promise,
             backups: backups as u64,
-            ..me.terms
+            ..me.cluster_config
         };
         Self::alone(Facts::new(me, cluster, timings), seed)
     }
@@ -149,8 +149,8 @@ impl Members {
     #[must_use]
     pub fn with_on_possible_loss(mut self, on_possible_loss: OnPossibleLoss) -> Self {
         let facts = &mut self.facts;
-        facts.me.terms.on_possible_loss = on_possible_loss;
-        facts.terms = InForce::new(facts.terms.started(), facts.me.terms);
+        facts.me.cluster_config.on_possible_loss = on_possible_loss;
+        facts.config = InForce::new(facts.config.started(), facts.me.cluster_config);
         facts.view = View::alone(facts.view.cluster, facts.me.clone());
         self
     }
@@ -190,7 +190,7 @@ impl Members {
             heartbeat: Heartbeat::default(),
             lease,
             serving: Serving::default(),
-            wishes: Wishes::default(),
+            planner: ViewPlanner::default(),
             turn: Turn::default(),
             vote: Vote::new(&facts),
             outvoted: None,
@@ -198,7 +198,7 @@ impl Members {
             losses: Losses::default(),
             outages: Outages::default(),
             contacts: Contacts::default(),
-            greetings: Greetings::default(),
+            hellos: Hellos::default(),
             doubts: Doubts::default(),
             bootstrap_state: BootstrapState::new(0),
             entry: Entry::default(),
@@ -227,7 +227,7 @@ impl Members {
         VisibleStores {
             facts: &self.facts,
             contacts: &self.contacts,
-            greetings: &self.greetings,
+            hellos: &self.hellos,
             own: self.disks.store(),
         }
     }
@@ -236,17 +236,17 @@ impl Members {
         Clusters {
             facts: &self.facts,
             contacts: &self.contacts,
-            greetings: &self.greetings,
+            hellos: &self.hellos,
             connects: self.connects.waiting(),
         }
     }
 
-    fn everybody(&self) -> Everybody<'_> {
-        Everybody {
+    fn bootstrap(&self) -> Bootstrap<'_> {
+        Bootstrap {
             state: &self.bootstrap_state,
             facts: &self.facts,
             contacts: &self.contacts,
-            greetings: &self.greetings,
+            hellos: &self.hellos,
             clusters: self.clusters(),
         }
     }

@@ -60,7 +60,7 @@ pub enum Msg {
         epoch: Epoch,
     },
     /// The sender's description of itself, for a node that shares no view with it.
-    Greeting(Box<Greeting>),
+    Hello(Box<Hello>),
     /// The sender follows the receiver, and asks to be admitted.
     Join {
         /// The node that asks.
@@ -124,7 +124,7 @@ pub enum Role {
 
 /// A node's description of itself, sent to every linked node that shares no view with it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Greeting {
+pub struct Hello {
     /// Increases with each change, so that a stale hello is dropped.
     pub serial: u64,
     /// The role of the sender.

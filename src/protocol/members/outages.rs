@@ -140,9 +140,9 @@ impl Order {
                 recovery.outages.retain(|it| it.since > *epoch);
                 recovery.losses.retain(|(since, _)| since > epoch);
             }
-            Self::Forget(lives) => {
+            Self::Forget(incarnations) => {
                 let absent = recovery.outages.iter_mut().flat_map(|it| &mut it.absent);
-                absent.for_each(|it| it.is_forgotten |= lives.contains(&it.life));
+                absent.for_each(|it| it.is_forgotten |= incarnations.contains(&it.incarnation));
             }
         }
     }
@@ -157,10 +157,13 @@ pub(super) fn open<'a>(
     vanished: impl Iterator<Item = &'a NodeId>,
     manifest: &Manifest,
 ) -> Option<Outage> {
-    let absent = |life: &NodeId| {
-        let entry = manifest.entries.iter().find(|entry| entry.life == *life)?;
+    let absent = |incarnation: &NodeId| {
+        let entry = manifest
+            .entries
+            .iter()
+            .find(|entry| entry.incarnation == *incarnation)?;
         Some(Absent {
-            life: life.clone(),
+            incarnation: incarnation.clone(),
             store: entry.store,
             changes: entry.changes,
             until: entry.until,
@@ -199,12 +202,12 @@ pub(super) fn is_missed(view: &View, joiner: &Member, shown: Option<&StoreInfo>)
 pub(super) fn awaited(view: &View) -> impl Iterator<Item = (NodeId, Absence)> {
     let absent = view.outages().iter().flat_map(|it| &it.absent);
     absent.filter(|it| is_awaited(view, it)).map(|it| {
-        let why = match view.named(&it.life.name) {
+        let why = match view.named(&it.incarnation.name) {
             _ if has_store(view, it) => Absence::OldCopy,
             Some(_) => Absence::OtherStore,
             None => Absence::NotThere,
         };
-        (it.life.clone(), why)
+        (it.incarnation.clone(), why)
     })
 }
 

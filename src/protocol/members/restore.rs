@@ -37,9 +37,9 @@ use std::collections::BTreeSet;
 
 use super::contacts::Contacts;
 use super::facts::Facts;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::health::Health;
-use super::messages::{Greeting, Role};
+use super::messages::{Hello, Role};
 use super::sound::LINKS_MAX;
 use crate::protocol::defect::Defect;
 use crate::protocol::disks::{Absence, RecoveryPlan, StoreInfo};
@@ -87,7 +87,7 @@ impl Limits {
 pub(super) struct VisibleStores<'a> {
     pub(super) facts: &'a Facts,
     pub(super) contacts: &'a Contacts,
-    pub(super) greetings: &'a Greetings,
+    pub(super) hellos: &'a Hellos,
     pub(super) own: Option<&'a StoreInfo>,
 }
 
@@ -115,8 +115,8 @@ impl<'a> VisibleStores<'a> {
         let Facts { me, view, .. } = self.facts;
         let with_store = view.members.iter().filter(|it| it.store.is_some());
         with_store.map(|it| &it.id).filter(move |id| {
-            let greeting = self.greetings.of(id).filter(|it| is_in(view, it));
-            let theirs = greeting.and_then(|greeting| greeting.store.as_deref());
+            let hello = self.hellos.of(id).filter(|it| is_in(view, it));
+            let theirs = hello.and_then(|hello| hello.store.as_deref());
             let store = if **id == me.id { self.own } else { theirs };
             store.is_none_or(|store| store.is_read.is_none())
         })
@@ -125,8 +125,8 @@ impl<'a> VisibleStores<'a> {
     /// Whether a linked node called `name` belongs to another cluster than this node.
     pub(super) fn is_foreign(self, name: &NodeName) -> bool {
         let own = self.contacts.latest();
-        let named = self.greetings.iter().filter(|(id, _)| id.name == *name);
-        let mut clusters = named.filter_map(|(_, greeting)| greeting.latest.zip(own));
+        let named = self.hellos.iter().filter(|(id, _)| id.name == *name);
+        let mut clusters = named.filter_map(|(_, hello)| hello.latest.zip(own));
         clusters.any(|(theirs, own)| theirs.cluster != own.cluster)
     }
 
@@ -142,7 +142,7 @@ impl<'a> VisibleStores<'a> {
     pub(super) fn are_needed(self) -> bool {
         let facts = self.facts;
         let own = self.contacts.latest().map(|latest| latest.cluster);
-        let mut views = self.greetings.iter().filter_map(|(_, it)| it.view.as_ref());
+        let mut views = self.hellos.iter().filter_map(|(_, it)| it.view.as_ref());
         match facts.role {
             Role::Member => facts.view.waits() || !facts.is_quorum(facts.living()),
             Role::Looks => !views.any(|view| own.is_none_or(|own| own == view.cluster)),
@@ -150,20 +150,20 @@ impl<'a> VisibleStores<'a> {
         }
     }
 
-    fn shown(self) -> impl Iterator<Item = (&'a NodeId, &'a Greeting, &'a StoreInfo)> {
-        let greetings = self.greetings.iter();
-        greetings.filter_map(|(id, greeting)| Some((id, greeting, greeting.store.as_deref()?)))
+    fn shown(self) -> impl Iterator<Item = (&'a NodeId, &'a Hello, &'a StoreInfo)> {
+        let hellos = self.hellos.iter();
+        hellos.filter_map(|(id, hello)| Some((id, hello, hello.store.as_deref()?)))
     }
 
     fn plan_where(
         self,
         cluster: ClusterId,
-        counts: impl Fn(&NodeId, &Greeting) -> bool,
+        counts: impl Fn(&NodeId, &Hello) -> bool,
     ) -> RecoveryPlan<'a> {
-        let lives = |id: &NodeId| !self.facts.dead.contains(id);
+        let is_alive = |id: &NodeId| !self.facts.dead.contains(id);
         let theirs = self
             .shown()
-            .filter(|(id, it, _)| lives(id) && counts(id, it));
+            .filter(|(id, it, _)| is_alive(id) && counts(id, it));
         let own = self.own.map(|own| (&self.facts.me.id, own));
         let there = theirs.map(|(id, _, store)| (id, store)).chain(own);
         RecoveryPlan::of(cluster, there.collect(), self.facts.planted)
@@ -185,9 +185,9 @@ impl Restore {
     }
 
     /// Stops waiting for the stores of these incarnations.
-    pub(super) fn forget(&mut self, lives: impl IntoIterator<Item = NodeId>) {
+    pub(super) fn forget(&mut self, incarnations: impl IntoIterator<Item = NodeId>) {
         let room = LINKS_MAX.saturating_sub(self.unawaited.len());
-        self.unawaited.extend(lives.into_iter().take(room));
+        self.unawaited.extend(incarnations.into_iter().take(room));
     }
 
     /// Lets the waiting view restore from the stores that are present.
@@ -199,7 +199,11 @@ impl Restore {
     pub(super) fn install(&mut self, view: &View, own: Option<&StoreInfo>) {
         if !view.waits() {
             let entries = own.into_iter().flat_map(|own| &own.manifest().entries);
-            let has_entry = |life: &NodeId| entries.clone().any(|entry| entry.life == *life);
+            let has_entry = |incarnation: &NodeId| {
+                entries
+                    .clone()
+                    .any(|entry| entry.incarnation == *incarnation)
+            };
             self.unawaited.retain(has_entry);
             (self.is_accepted, self.enough_since, self.needed_since) = (false, None, None);
             self.holders.clear();
@@ -225,7 +229,7 @@ impl Restore {
         };
         let facts = stores.facts;
         facts.view.waits()
-            && facts.terms.on_possible_loss() == OnPossibleLoss::Refuse
+            && facts.config.on_possible_loss() == OnPossibleLoss::Refuse
             && !self.is_accepted
             && stores.plan().is_some_and(refuses)
     }
@@ -240,7 +244,7 @@ impl Restore {
         }
         let plan = stores.plan_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
         let is_lossy = plan.is_lossy();
-        let refuses = is_lossy && view.terms.on_possible_loss == OnPossibleLoss::Refuse;
+        let refuses = is_lossy && view.cluster_config.on_possible_loss == OnPossibleLoss::Refuse;
         let waits = !self.awaited_in(&plan).is_empty() && !planted.has(Defect::FirstStoresRestore);
         let is_outdated = stores.plan_for(view.cluster).latest() > plan.latest();
         if (waits || refuses || is_outdated) && !self.is_accepted {
@@ -268,13 +272,18 @@ impl Restore {
             return Vec::new();
         };
         let awaited = self.awaited_in(&plan);
-        let may_run = |(life, why): &&(NodeId, Absence)| {
-            *why == Absence::NotThere && !are_all_there && !stores.contacts.is_excused(&life.name)
+        let may_run = |(incarnation, why): &&(NodeId, Absence)| {
+            *why == Absence::NotThere
+                && !are_all_there
+                && !stores.contacts.is_excused(&incarnation.name)
         };
         let are_most_there = are_all_there || plan.has_majority();
         let has_enough =
             are_most_there && !plan.is_lossy() && awaited.iter().filter(may_run).count() <= 1;
-        let mut lives: Vec<NodeId> = awaited.into_iter().map(|(life, _)| life).collect();
+        let mut incarnations: Vec<NodeId> = awaited
+            .into_iter()
+            .map(|(incarnation, _)| incarnation)
+            .collect();
         let has_waited = |since: &mut Option<Millis>, waits: bool, limit: Option<Millis>| {
             let now = stores.facts.now;
             *since = since.or(Some(now)).filter(|_| waits);
@@ -282,7 +291,7 @@ impl Restore {
                 .zip(limit)
                 .is_some_and(|(since, limit)| now - since >= limit)
         };
-        let is_any_missing = !lives.is_empty() || !unmet.is_empty();
+        let is_any_missing = !incarnations.is_empty() || !unmet.is_empty();
         let is_late = has_waited(
             &mut self.needed_since,
             are_most_there && is_any_missing,
@@ -290,9 +299,9 @@ impl Restore {
         );
         let others = unmet
             .into_iter()
-            .filter(|_| is_late || plan.has_everybody());
+            .filter(|_| is_late || plan.has_all_members());
         let others: Vec<NodeId> = others.collect();
-        let waits = has_enough && lives.len() + others.len() > 0;
+        let waits = has_enough && incarnations.len() + others.len() > 0;
         if !has_waited(
             &mut self.enough_since,
             waits,
@@ -301,9 +310,9 @@ impl Restore {
         {
             return Vec::new();
         }
-        self.forget(lives.clone());
-        lives.extend(others);
-        lives
+        self.forget(incarnations.clone());
+        incarnations.extend(others);
+        incarnations
     }
 
     /// The incarnations whose stores a newcomer has under another name. They count as ended, unless
@@ -322,61 +331,75 @@ impl Restore {
             }
             let infos = newcomers.iter().map(|(_, it)| *it).chain(stores.own);
             let entries = infos.flat_map(|it| &it.manifest().entries);
-            let entries = entries.map(|entry| (entry.store, &entry.life));
+            let entries = entries.map(|entry| (entry.store, &entry.incarnation));
             let members = facts.view.members.iter().map(|it| (it.store, &it.id));
-            let holders = self.holders.iter().map(|(id, life)| (Some(*id), life));
+            let holders = self
+                .holders
+                .iter()
+                .map(|(id, incarnation)| (Some(*id), incarnation));
             let before = entries.chain(members).chain(holders);
-            let before = before.filter(|(it, life)| *it == Some(store.id) && life.name != id.name);
-            replaced.extend(before.map(|(_, life)| life.clone()));
+            let before = before
+                .filter(|(it, incarnation)| *it == Some(store.id) && incarnation.name != id.name);
+            replaced.extend(before.map(|(_, incarnation)| incarnation.clone()));
         }
-        let is_heard = |life: &NodeId| match facts.view.contains(life) {
-            true => *life == facts.me.id || health.heard_lately(facts, life),
-            false => facts.links.contains(life),
+        let is_heard = |incarnation: &NodeId| match facts.view.contains(incarnation) {
+            true => *incarnation == facts.me.id || health.heard_lately(facts, incarnation),
+            false => facts.links.contains(incarnation),
         };
-        replaced.retain(|life| !is_heard(life));
+        replaced.retain(|incarnation| !is_heard(incarnation));
         replaced.into_iter().collect()
     }
 
     fn awaited_in(&self, plan: &RecoveryPlan<'_>) -> Vec<(NodeId, Absence)> {
-        let is_forgotten = |life: &NodeId| self.unawaited.contains(life);
+        let is_forgotten = |incarnation: &NodeId| self.unawaited.contains(incarnation);
         let awaited = plan.awaited().into_iter();
-        let mut awaited = Vec::from_iter(awaited.map(|(entry, why)| (entry.life.clone(), why)));
-        awaited.retain(|(life, _)| !is_forgotten(life));
+        let mut awaited =
+            Vec::from_iter(awaited.map(|(entry, why)| (entry.incarnation.clone(), why)));
+        awaited.retain(|(incarnation, _)| !is_forgotten(incarnation));
         // An operator who forgets a node has accepted the loss, so the outdated stores need no
         // separate confirmation. Nor is the operator asked while a node is missing, since it may
         // bring all the data.
         let outdated = plan.outdated();
-        let mut lives = outdated.iter().map(|(life, _)| (*life).clone());
+        let mut incarnations = outdated
+            .iter()
+            .map(|(incarnation, _)| (*incarnation).clone());
         if outdated.is_empty()
             || awaited.iter().any(|(_, why)| *why == Absence::NotThere)
-            || lives.any(|it| is_forgotten(&it))
+            || incarnations.any(|it| is_forgotten(&it))
             || plan.left_out().iter().any(is_forgotten)
         {
             return awaited;
         }
-        awaited.retain(|(life, _)| outdated.iter().all(|(it, _)| it.name != life.name));
-        awaited.extend(outdated.into_iter().map(|(life, why)| (life.clone(), why)));
+        awaited
+            .retain(|(incarnation, _)| outdated.iter().all(|(it, _)| it.name != incarnation.name));
+        awaited.extend(
+            outdated
+                .into_iter()
+                .map(|(incarnation, why)| (incarnation.clone(), why)),
+        );
         awaited
     }
 }
 
 /// The incarnations of `name` that a manifest records, or that present an outdated store.
-pub(super) fn lives_of(stores: VisibleStores<'_>, name: &NodeName) -> Vec<NodeId> {
+pub(super) fn incarnations_of(stores: VisibleStores<'_>, name: &NodeName) -> Vec<NodeId> {
     let plan = stores.plan();
     let entries = plan
         .iter()
         .flat_map(RecoveryPlan::entries)
-        .map(|entry| &entry.life);
+        .map(|entry| &entry.incarnation);
     let outdated = plan
         .iter()
         .flat_map(RecoveryPlan::outdated)
-        .map(|(life, _)| life);
-    let lives = entries.chain(outdated).filter(|life| life.name == *name);
-    lives.cloned().collect()
+        .map(|(incarnation, _)| incarnation);
+    let incarnations = entries
+        .chain(outdated)
+        .filter(|incarnation| incarnation.name == *name);
+    incarnations.cloned().collect()
 }
 
 /// Whether the hello was sent in `view`. An earlier hello may be stale.
-fn is_in(view: &View, greeting: &Greeting) -> bool {
-    let theirs = greeting.view.as_ref();
+fn is_in(view: &View, hello: &Hello) -> bool {
+    let theirs = hello.view.as_ref();
     theirs.is_some_and(|theirs| theirs.mark() == view.mark())
 }

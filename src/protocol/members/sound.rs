@@ -5,11 +5,11 @@
 //! The checks are stateless. Each error goes to the operator's log, and states what arrived and
 //! what was expected.
 
-use super::messages::Greeting;
+use super::messages::Hello;
 use crate::protocol::agreement;
 use crate::protocol::disks::StoreInfo;
 use crate::protocol::outage::{Loss, OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking};
-use crate::protocol::ring::LIFE_MAX;
+use crate::protocol::ring::INCARNATION_MAX;
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::{LOSSES_MAX, View};
 
@@ -22,7 +22,7 @@ pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
 /// The greatest incarnation that is accepted. Request ids have enough bits for it
 /// (`ring/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so headroom
 /// must remain above it.
-pub(super) const INCARNATION_MAX: u64 = LIFE_MAX / 2;
+pub(super) const INCARNATION_MAX: u64 = INCARNATION_MAX / 2;
 
 /// Views from this epoch on are refused: no correct cluster reaches it.
 pub(super) const EPOCH_MAX: u64 = 1 << 48;
@@ -30,7 +30,7 @@ pub(super) const EPOCH_MAX: u64 = 1 << 48;
 /// Checks that a view is well-formed and within the limits. Its members are sorted, one per name, only members are leaving, and
 /// no lease outlasts the promises.
 pub(super) fn check_view(view: &View) -> Result<(), String> {
-    let (count, epoch, terms) = (view.members.len(), view.epoch, view.terms);
+    let (count, epoch, config) = (view.members.len(), view.epoch, view.cluster_config);
     let wrong = |what: String| Err(format!("a view of epoch {epoch} {what}"));
     if !(1..EPOCH_MAX).contains(&epoch.0) {
         return wrong(format!("arrived; expected epoch 1 to {}", EPOCH_MAX - 1));
@@ -43,14 +43,14 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
             "lists {a} before {b}; expected sorted members, one per name"
         ));
     }
-    if terms.lease > terms.promise {
-        let (lease, promise) = (terms.lease.0, terms.promise.0);
+    if config.lease > config.promise {
+        let (lease, promise) = (config.lease.0, config.promise.0);
         return wrong(format!(
             "has a lease of {lease} ms; expected at most its promise of {promise} ms"
         ));
     }
-    if terms.backups >= VIEW_MAX as u64 {
-        let backups = terms.backups;
+    if config.backups >= VIEW_MAX as u64 {
+        let backups = config.backups;
         return wrong(format!(
             "wants {backups} backups; expected fewer than {VIEW_MAX}"
         ));
@@ -97,13 +97,14 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
         ));
     }
     check_losses(epoch, view.losses(), view.outages()).or_else(wrong)?;
-    view.ids().try_for_each(|id| check_life("a view", id))
+    view.ids()
+        .try_for_each(|id| check_incarnation("a view", id))
 }
 
 /// Checks the losses and outages of a view or a manifest of `epoch`. They must be bounded, since a
 /// member keeps them and consults them for each key.
 fn check_losses(epoch: Epoch, losses: &[Loss], outages: &[Outage]) -> Result<(), String> {
-    let is_sound = |outage: &Outage| {
+    let is_valid = |outage: &Outage| {
         let is_small = |it: &Ranking| it.members.len() <= VIEW_MAX && it.backups < VIEW_MAX as u64;
         outage.since <= epoch
             && outage.absent.len() <= LINKS_MAX
@@ -113,7 +114,7 @@ fn check_losses(epoch: Epoch, losses: &[Loss], outages: &[Outage]) -> Result<(),
     let are_few = losses.len() <= LOSSES_MAX && outages.len() <= OUTAGES_MAX;
     if are_few
         && losses.iter().all(|(_, ids)| ids.len() <= LINKS_MAX)
-        && outages.iter().all(is_sound)
+        && outages.iter().all(is_valid)
     {
         return Ok(());
     }
@@ -158,8 +159,8 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
 }
 
 /// Checks the lists, the incarnations and the view in a hello.
-pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
-    let store = greeting.store.as_deref();
+pub(super) fn check_hello(hello: &Hello) -> Result<(), String> {
+    let store = hello.store.as_deref();
     let entries = store.map_or(&[][..], |store| &store.manifest().entries);
     let last = store.map(|store| store.manifest().epoch.max(store.found.generation));
     if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
@@ -173,11 +174,11 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
             .map_err(|what| format!("the manifest in a hello {what}"))?;
     }
     let lists = [
-        ("known nodes", greeting.known.len()),
-        ("invitations", greeting.seen.len()),
-        ("forgotten nodes", greeting.forgotten.len()),
-        ("listed nodes", greeting.listed.as_ref().map_or(0, Vec::len)),
-        ("stores that nobody waits for", greeting.unawaited.len()),
+        ("known nodes", hello.known.len()),
+        ("invitations", hello.seen.len()),
+        ("forgotten nodes", hello.forgotten.len()),
+        ("listed nodes", hello.listed.as_ref().map_or(0, Vec::len)),
+        ("stores that nobody waits for", hello.unawaited.len()),
         ("members in its manifest", entries.len()),
     ];
     if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
@@ -185,12 +186,12 @@ pub(super) fn check_greeting(greeting: &Greeting) -> Result<(), String> {
             "a hello has {count} {what}; expected at most {LINKS_MAX}"
         ));
     }
-    let known = greeting.known.iter().map(|member| &member.id);
-    let mut lives = known
-        .chain(&greeting.forgotten)
-        .chain(entries.iter().map(|entry| &entry.life));
-    lives.try_for_each(|id| check_life("a hello", id))?;
-    greeting.view.as_ref().map_or(Ok(()), check_view)
+    let known = hello.known.iter().map(|member| &member.id);
+    let mut incarnations = known
+        .chain(&hello.forgotten)
+        .chain(entries.iter().map(|entry| &entry.incarnation));
+    incarnations.try_for_each(|id| check_incarnation("a hello", id))?;
+    hello.view.as_ref().map_or(Ok(()), check_view)
 }
 
 /// Checks that a node asks for its own admission.
@@ -200,10 +201,10 @@ pub(super) fn check_join(from: &NodeId, joiner: &NodeId) -> Result<(), String> {
             "a request to join names {joiner}; expected its sender, {from}"
         ));
     }
-    check_life("a request to join", from)
+    check_incarnation("a request to join", from)
 }
 
-fn check_life(message: &str, id: &NodeId) -> Result<(), String> {
+fn check_incarnation(message: &str, id: &NodeId) -> Result<(), String> {
     if id.incarnation > INCARNATION_MAX {
         return Err(format!(
             "{message} names {id}; expected an incarnation of at most {INCARNATION_MAX}"

@@ -1,7 +1,7 @@
 //! Changes the cluster config through a rolling restart: the members are restarted with the new
 //! settings, one after the other.
 //!
-//! The view carries the [`Terms`] in force, and each member carries the config that it was started
+//! The view carries the [`ClusterConfig`] in force, and each member carries the config that it was started
 //! with. When all active members were started with the same new config, the next view adopts it.
 //! That view changes nothing else, and is proposed only when all copies are in place. By then every
 //! member has installed the previous view, and knows how long its promises under the old config
@@ -15,7 +15,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::defect::{Defect, Planted};
-use crate::protocol::types::{Millis, OnPossibleLoss, Terms};
+use crate::protocol::types::{ClusterConfig, Millis, OnPossibleLoss};
 use crate::protocol::view::View;
 
 /// The heartbeat, lease and failure detection timings of one node, in milliseconds. `lease` and
@@ -38,7 +38,7 @@ pub struct Timings {
 
 impl Default for Timings {
     fn default() -> Self {
-        let Terms { lease, promise, .. } = Terms::default();
+        let ClusterConfig { lease, promise, .. } = ClusterConfig::default();
         Self {
             heartbeat: Millis(200),
             lease,
@@ -60,7 +60,7 @@ pub(super) struct InForce {
 
 impl InForce {
     /// The settings of a node that is in no cluster, which uses its `own` config.
-    pub(super) fn new(started: Timings, own: Terms) -> Self {
+    pub(super) fn new(started: Timings, own: ClusterConfig) -> Self {
         Self {
             started,
             timings: started,
@@ -89,23 +89,31 @@ impl InForce {
 
     /// Applies the cluster config of the newly installed view. `same_line`: whether it belongs to
     /// the same cluster as the previous view.
-    pub(super) fn install(&mut self, view: &View, same_line: bool, own: Terms, planted: Planted) {
-        let terms = match planted.has(Defect::OwnTerms) {
+    pub(super) fn install(
+        &mut self,
+        view: &View,
+        same_line: bool,
+        own: ClusterConfig,
+        planted: Planted,
+    ) {
+        let cluster_config = match planted.has(Defect::OwnConfig) {
             true => own,
-            false => view.terms,
+            false => view.cluster_config,
         };
         let started = self.started;
         // Whatever this node was started with, a lease must span three heartbeats, and no member is
         // suspected before its lease ends.
         self.timings = Timings {
-            heartbeat: started.heartbeat.min(Millis(terms.lease.0.div_ceil(3))),
-            lease: terms.lease,
-            promise: terms.promise,
-            suspicion: started.suspicion.max(terms.lease),
+            heartbeat: started
+                .heartbeat
+                .min(Millis(cluster_config.lease.0.div_ceil(3))),
+            lease: cluster_config.lease,
+            promise: cluster_config.promise,
+            suspicion: started.suspicion.max(cluster_config.lease),
             ..started
         };
-        self.on_possible_loss = terms.on_possible_loss;
-        let backups = terms.backups as usize;
+        self.on_possible_loss = cluster_config.on_possible_loss;
+        let backups = cluster_config.backups as usize;
         self.backups = match same_line {
             true => self.backups.min(backups),
             false => backups,
@@ -114,15 +122,15 @@ impl InForce {
 
     /// Adopts the number of backups of `view`, now that they are in place.
     pub(super) fn on_synced(&mut self, view: &View) {
-        self.backups = view.terms.backups as usize;
+        self.backups = view.cluster_config.backups as usize;
     }
 }
 
 /// The next view, if the cluster config is due to change.
 pub(super) fn next_view(view: &View, synced: bool) -> Option<View> {
-    let terms = view.wanted_terms().filter(|_| synced)?;
+    let cluster_config = view.wanted_config().filter(|_| synced)?;
     Some(View {
-        terms,
+        cluster_config,
         ..view.next(&[], None, &[])
     })
 }

@@ -14,7 +14,7 @@
 
 use super::dice::Dice;
 use super::facts::Facts;
-use super::wish::Wish;
+use super::wish::DesiredView;
 use crate::protocol::agreement::{self, Agreement};
 use crate::protocol::types::Millis;
 use crate::protocol::view::View;
@@ -47,10 +47,10 @@ impl Turn {
         &mut self,
         facts: &Facts,
         agreement: &Agreement,
-        wish: Option<Wish>,
+        desired: Option<DesiredView>,
         dice: &mut Dice,
     ) -> Option<Move> {
-        let Some(wish) = wish else {
+        let Some(desired) = desired else {
             self.wishing_since = None;
             return (!agreement.voted()).then_some(Move::Abandon);
         };
@@ -59,13 +59,13 @@ impl Turn {
         let (due, next) = if !agreement.proposing() {
             // A rival gets time to finish. Then the others take turns by rank.
             let start = self.rival_seen.map_or(since, |at| since.max(at + retry));
-            let others = Millis(retry.0.saturating_mul(wish.rank as u64));
-            (start + others, Move::Propose(wish.view))
-        } else if agreement.wish() != Some(&wish.view) {
+            let others = Millis(retry.0.saturating_mul(desired.rank as u64));
+            (start + others, Move::Propose(desired.view))
+        } else if agreement.desired() != Some(&desired.view) {
             // The desired view has changed, and the old proposal would evict the wrong member.
-            (now, Move::Propose(wish.view))
+            (now, Move::Propose(desired.view))
         } else if agreement.outbid() {
-            (self.retry_at, Move::Propose(wish.view))
+            (self.retry_at, Move::Propose(desired.view))
         } else {
             (self.retry_at, Move::Resend)
         };

@@ -60,8 +60,8 @@ impl Vote {
     }
 
     /// See [`Agreement::let_survivors_decide`].
-    pub(super) fn let_survivors_decide(&mut self, everybody_follows: bool) {
-        self.agreement.let_survivors_decide(everybody_follows);
+    pub(super) fn let_survivors_decide(&mut self, all_follow: bool) {
+        self.agreement.let_survivors_decide(all_follow);
     }
 
     /// Defers a step until the lease allows it. Of several steps, only the one with the highest

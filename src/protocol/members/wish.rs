@@ -6,19 +6,19 @@
 //! the cluster config, admit a joiner, restore from the stores, end a loss or an outage, mark this
 //! node as leaving, and last, advance only the epoch.
 //!
-//! [`Wishes`] owns the state that this choice needs within one view. It reads the facts, the
+//! [`ViewPlanner`] owns the state that this choice needs within one view. It reads the facts, the
 //! failure detector, and the [`Needs`] of the other rules.
 
 use super::dice::Dice;
 use super::facts::Facts;
-use super::greetings::Greetings;
+use super::greetings::Hellos;
 use super::health::Health;
 use super::terms;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, OnPossibleLoss};
 use crate::protocol::view::View;
 
 /// A view that this node would propose.
-pub(super) struct Wish {
+pub(super) struct DesiredView {
     pub(super) view: View,
     /// How many other members have their turn before this node.
     pub(super) rank: usize,
@@ -46,14 +46,14 @@ pub(super) struct Needs<'a> {
 
 /// The events in the installed view that affect the choice of the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Wishes {
+pub(super) struct ViewPlanner {
     /// Whether a shard of this node wants a new epoch, even with the same members.
     renews: bool,
     /// When this node last heard too few members for a quorum.
     last_without_quorum: Option<Millis>,
 }
 
-impl Wishes {
+impl ViewPlanner {
     /// Records that a shard wants a view after `epoch`.
     pub(super) fn renew(&mut self, facts: &Facts, epoch: Epoch) {
         self.renews |= epoch == facts.view.epoch;
@@ -62,15 +62,20 @@ impl Wishes {
     /// The most urgent change, if the members that hear each other are a quorum and can decide it.
     /// Otherwise the desired view continues without a majority, once all known nodes follow this
     /// node.
-    pub(super) fn choose(&mut self, facts: &Facts, health: &Health, needs: &Needs) -> Option<Wish> {
+    pub(super) fn choose(
+        &mut self,
+        facts: &Facts,
+        health: &Health,
+        needs: &Needs,
+    ) -> Option<DesiredView> {
         let view = &facts.view;
         if !facts.is_quorum(view.ids().filter(|id| health.seems_alive(facts, id))) {
             self.last_without_quorum = Some(facts.now);
         }
         let stay = health.survivors(facts);
         let rank = stay.iter().position(|id| *id == facts.me.id)?;
-        let in_turn = |view| Some(Wish { view, rank });
-        let at_once = |view| Some(Wish { view, rank: 0 });
+        let in_turn = |view| Some(DesiredView { view, rank });
+        let at_once = |view| Some(DesiredView { view, rank: 0 });
         if !facts.is_quorum(stay.iter()) {
             let epoch = needs.after_loss?;
             let survivors = view.next(facts.dead.ids(), None, &[]);
@@ -93,7 +98,7 @@ impl Wishes {
             in_turn(needs.restored.clone()?)
         } else if let Some(view) = needs.recovered.clone() {
             let rank = if needs.is_ordered { 0 } else { rank };
-            Some(Wish { view, rank })
+            Some(DesiredView { view, rank })
         } else if needs.leaves {
             at_once(view.next(&[], None, std::slice::from_ref(&facts.me.id)))
         } else if needs.has_voted || self.renews && facts.synced {
@@ -118,7 +123,7 @@ impl Wishes {
         // If this turns out to be a loss that an operator must accept, a newcomer would not know of
         // it, and would answer clients. It would also clear its store before the other disks have
         // the data of its previous incarnation.
-        let may_join = facts.terms.on_possible_loss() == OnPossibleLoss::Continue
+        let may_join = facts.config.on_possible_loss() == OnPossibleLoss::Continue
             && joiner.is_none_or(|joiner| joiner.store.is_none())
             && !facts.view.waits()
             && !facts.needs_room()
@@ -129,8 +134,8 @@ impl Wishes {
 
 /// The epoch in which the survivors continue without a majority. It is later than any that the dead
 /// can have decided.
-pub(super) fn epoch_after_loss(facts: &Facts, greetings: &Greetings, dice: &Dice) -> Epoch {
-    let heard = greetings.iter().filter_map(|(_, greeting)| greeting.latest);
+pub(super) fn epoch_after_loss(facts: &Facts, hellos: &Hellos, dice: &Dice) -> Epoch {
+    let heard = hellos.iter().filter_map(|(_, hello)| hello.latest);
     let ours = heard.filter(|latest| latest.cluster == facts.view.cluster);
     let latest = ours.fold(facts.view.epoch, |epoch, mark| epoch.max(mark.epoch));
     latest.after_loss(dice.seed())

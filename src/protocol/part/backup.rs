@@ -351,9 +351,9 @@ impl Backup {
         let is_timed_anew = schedule.is_some();
         let is_read = matches!(change, Change::None) && !request.once && !is_timed_anew;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
-        let has_news = is_remembered || is_timed_anew || end && self.is_ahead;
+        let has_update = is_remembered || is_timed_anew || end && self.is_ahead;
         let (state, lasts) = match change {
-            Change::None if !has_news => {
+            Change::None if !has_update => {
                 self.rung = None;
                 return Ok(None);
             }

@@ -153,7 +153,7 @@ fn an_acknowledgement_from_before_an_install_counts_for_nothing() {
 }
 
 #[test]
-fn the_end_of_a_life_ends_all_waits_and_leaves_nothing_behind() {
+fn the_end_of_an_incarnation_ends_all_waits_and_leaves_nothing_behind() {
     let mut pair = Pair::new();
     pair.change();
     pair.step(Input::AwaitBackup {

@@ -42,7 +42,7 @@ pub(super) struct Watchers {
 }
 
 /// A change that is backed up, and the nodes that wait for it.
-pub(super) struct News {
+pub(super) struct ChangeNotice {
     key: Key,
     nodes: Vec<NodeName>,
 }
@@ -73,18 +73,18 @@ impl Watchers {
 
     /// Records that the engine has accepted a change of an actor. Returns the notification if no
     /// keeper has to acknowledge the change first.
-    pub(super) fn changed(&mut self, key: &Key, engine: &Engine) -> Option<News> {
+    pub(super) fn changed(&mut self, key: &Key, engine: &Engine) -> Option<ChangeNotice> {
         if !self.has(key) {
             return None;
         }
         let (gen_, ver, _) = engine.owned_state(key)?;
         self.changed.entry(key.clone()).or_insert((gen_, ver));
-        self.news_of(key, engine)
+        self.notice_of(key, engine)
     }
 
     /// Takes the notification for a changed actor, if its keepers have the change by now or the
     /// actor has moved.
-    pub(super) fn news_of(&mut self, key: &Key, engine: &Engine) -> Option<News> {
+    pub(super) fn notice_of(&mut self, key: &Key, engine: &Engine) -> Option<ChangeNotice> {
         let &(gen_, ver) = self.changed.get(key)?;
         if engine.backed_up(key, gen_).is_some_and(|acked| acked < ver) {
             return None;
@@ -94,7 +94,7 @@ impl Watchers {
     }
 
     /// Takes the watchers of an actor that has moved. They ask its next owner.
-    pub(super) fn moved(&mut self, key: &Key) -> News {
+    pub(super) fn moved(&mut self, key: &Key) -> ChangeNotice {
         self.changed.remove(key);
         self.take(key)
     }
@@ -105,10 +105,10 @@ impl Watchers {
     }
 
     /// Takes the notifications that are ready, for all actors.
-    pub(super) fn take_news(&mut self, engine: &Engine) -> Vec<News> {
+    pub(super) fn take_notices(&mut self, engine: &Engine) -> Vec<ChangeNotice> {
         let keys: Vec<Key> = self.changed.keys().cloned().collect();
         keys.iter()
-            .filter_map(|key| self.news_of(key, engine))
+            .filter_map(|key| self.notice_of(key, engine))
             .collect()
     }
 
@@ -121,12 +121,12 @@ impl Watchers {
         }
     }
 
-    fn take(&mut self, key: &Key) -> News {
+    fn take(&mut self, key: &Key) -> ChangeNotice {
         let nodes = self
             .young
             .remove(number(key))
             .or_else(|| self.old.remove(number(key)));
-        News {
+        ChangeNotice {
             key: key.clone(),
             nodes: nodes.unwrap_or_default(),
         }
@@ -137,7 +137,7 @@ impl Watchers {
     }
 }
 
-impl News {
+impl ChangeNotice {
     /// Notifies the nodes that are still members.
     pub(super) fn tell(self, me: &NodeId, view: &View, out: &mut Out) {
         for id in view.ids().filter(|id| self.nodes.contains(&id.name)) {

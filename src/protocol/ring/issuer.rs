@@ -21,13 +21,13 @@ use super::super::types::{NodeId, RequestId};
 const COUNT_BITS: u32 = 46;
 
 /// The bits of an id that hold the incarnation, in microseconds since 1970.
-const LIFE_BITS: u32 = 54;
+const INCARNATION_BITS: u32 = 54;
 
 /// The greatest incarnation that fits into an id: one that begins in the year 2540.
-pub const LIFE_MAX: u64 = (1 << LIFE_BITS) - 1;
+pub const INCARNATION_MAX: u64 = (1 << INCARNATION_BITS) - 1;
 
 /// The bits of an id that hold the incarnation and the counter.
-const NUMBER_BITS: u32 = LIFE_BITS + COUNT_BITS;
+const NUMBER_BITS: u32 = INCARNATION_BITS + COUNT_BITS;
 
 /// The longest span that a request can have. The dedup window uses greater values as markers.
 pub(super) const SPAN_MAX: u16 = u16::MAX - 2;
@@ -63,9 +63,9 @@ impl Issuer {
         let name = node.name.as_str().as_bytes();
         let issuer = xxhash_rust::xxh3::xxh3_128_with_seed(name, shard.into());
         let issuer = issuer >> NUMBER_BITS << NUMBER_BITS;
-        let life = RequestId(u128::from(node.incarnation) << COUNT_BITS).number();
+        let incarnation = RequestId(u128::from(node.incarnation) << COUNT_BITS).number();
         Self {
-            zero: RequestId(issuer | life),
+            zero: RequestId(issuer | incarnation),
             last: 0,
             open: VecDeque::new(),
         }
@@ -127,10 +127,11 @@ mod tests {
     /// Nodes accept an incarnation that is up to a century ahead of their clocks. So a wrong clock
     /// can produce one, and the next incarnation takes the next number, whatever its clock reads.
     #[test]
-    fn the_ids_of_a_node_grow_from_life_to_life_also_after_a_clock_was_wrong() {
+    fn the_ids_of_a_node_grow_across_incarnations_also_after_a_clock_was_wrong() {
         const YEAR: u64 = 365 * 24 * 60 * 60 * 1_000_000;
-        let lives = (0..250).flat_map(|years| [years * YEAR, years * YEAR + 1]);
-        let ids = lives.map(|life| Issuer::new(&NodeId::new("a@h", life), 2).issue());
+        let incarnations = (0..250).flat_map(|years| [years * YEAR, years * YEAR + 1]);
+        let ids = incarnations
+            .map(|incarnation| Issuer::new(&NodeId::new("a@h", incarnation), 2).issue());
         let ids: Vec<RequestId> = ids.collect();
         assert!(ids.is_sorted_by(|before, after| before < after));
         assert!(ids.iter().all(|id| id.issuer() == ids[0].issuer()));

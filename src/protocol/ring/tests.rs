@@ -239,8 +239,9 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
 }
 
 #[test]
-fn a_later_life_of_a_node_goes_on_with_later_ids() {
-    let [mut before, mut after] = [1, 2].map(|life| Issuer::new(&NodeId::new("a@h", life), 2));
+fn a_later_incarnation_of_a_node_continues_with_later_ids() {
+    let [mut before, mut after] =
+        [1, 2].map(|incarnation| Issuer::new(&NodeId::new("a@h", incarnation), 2));
     let mut ring = Ring::default();
     // More ids than there are microseconds between the two incarnations, as after a clock was set
     // back.

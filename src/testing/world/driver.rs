@@ -20,7 +20,7 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 use super::agenda::Agenda;
 use super::clients::{Client, Clients, Followers, Open, outcome_of};
 use super::faults::{Fault, Faults, Moment};
-use super::nodes::{News, Nodes};
+use super::nodes::{NodeNotice, Nodes};
 use super::port::{Place, Port, Reply};
 use super::servers::{Handled, Servers, Types, needs_runtime};
 use super::story::{Story, shown};
@@ -131,7 +131,7 @@ impl Driver {
             self.deliver(open, Err(CallError::Unknown { timeout_ms }));
         } else {
             self.nodes.go_on();
-            self.take_news();
+            self.take_notices();
         }
     }
 
@@ -141,7 +141,7 @@ impl Driver {
         } else {
             self.port.now_ms()
         });
-        self.take_news();
+        self.take_notices();
         self.ticks += 1;
         if self.ticks.is_multiple_of(ASKED_AGAIN_MS / TICK_MS) {
             self.ask_all_versions();
@@ -388,19 +388,19 @@ impl Driver {
 
     fn step(&mut self, node: &NodeId, input: Input) {
         self.nodes.step(node, input);
-        self.take_news();
+        self.take_notices();
     }
 
-    fn take_news(&mut self) {
-        while let Some((node, news)) = self.nodes.next_news() {
-            match news {
-                News::Effect(effect) => self.effect(node, effect),
-                News::Installed => self.ask_all_versions(),
-                News::Returned => {
+    fn take_notices(&mut self) {
+        while let Some((node, notice)) = self.nodes.next_notice() {
+            match notice {
+                NodeNotice::Effect(effect) => self.effect(node, effect),
+                NodeNotice::Installed => self.ask_all_versions(),
+                NodeNotice::Returned => {
                     self.returned_ms = self.port.now_ms();
                     self.story.tell(format!("{} starts again", node.name));
                 }
-                News::Ended => {
+                NodeNotice::Ended => {
                     self.servers.stop_all_of(&node);
                     for open in self.clients.take_all_of(&node) {
                         self.deliver(open, Err(CallError::Lost));

@@ -26,7 +26,7 @@ use super::port::{PATIENCE_MS, Place, Port};
 const WAITING_MAX: usize = 10_000;
 
 /// An event of a node that the driver must handle.
-pub(super) enum News {
+pub(super) enum NodeNotice {
     Effect(Effect),
     /// The node's process has died, with its actors and its clients.
     Ended,
@@ -55,7 +55,7 @@ pub(super) struct Nodes {
     /// The arrival time of the last frame between two nodes, so that frames stay in order.
     last_ms: BTreeMap<(NodeId, NodeId), u64>,
     events: Agenda<(NodeId, Event)>,
-    news: VecDeque<(NodeId, News)>,
+    notices: VecDeque<(NodeId, NodeNotice)>,
 }
 
 impl Nodes {
@@ -67,7 +67,7 @@ impl Nodes {
             epoch: Epoch(1),
             members: names.map(|name| member(&name, 1)).collect(),
             leaving: Vec::new(),
-            terms: Default::default(),
+            cluster_config: Default::default(),
             later: Default::default(),
         };
         let settings = Settings {
@@ -86,7 +86,7 @@ impl Nodes {
             away: None,
             last_ms: BTreeMap::new(),
             events: Agenda::new(),
-            news: VecDeque::new(),
+            notices: VecDeque::new(),
         }
     }
 
@@ -168,8 +168,8 @@ impl Nodes {
         }
     }
 
-    pub(super) fn next_news(&mut self) -> Option<(NodeId, News)> {
-        self.news.pop_front()
+    pub(super) fn next_notice(&mut self) -> Option<(NodeId, NodeNotice)> {
+        self.notices.pop_front()
     }
 
     pub(super) fn next_ms(&self) -> Option<u64> {
@@ -201,7 +201,7 @@ impl Nodes {
                 let left = Vec::new();
                 self.step(&id, Input::Install { view, left });
                 self.soon(&id, Input::Leased);
-                self.news.push_back((id, News::Installed));
+                self.notices.push_back((id, NodeNotice::Installed));
             }
             Event::Evict => {
                 self.decide(self.view.next(std::slice::from_ref(&id), None, &[]));
@@ -224,20 +224,20 @@ impl Nodes {
         self.away = None;
         self.last_ms
             .retain(|(from, to), _| *from != id && *to != id);
-        let life = self.view.epoch.0 + 1;
-        let member = member(id.name.as_str(), life);
-        let alone = View::alone(ClusterId(1_000 + life), member.clone());
+        let incarnation = self.view.epoch.0 + 1;
+        let member = member(id.name.as_str(), incarnation);
+        let alone = View::alone(ClusterId(1_000 + incarnation), member.clone());
         self.shards.insert(
             member.id.clone(),
             Shard::new(member.id.clone(), alone, self.settings),
         );
         self.decide(self.view.next(&[], Some(&member), &[]));
-        self.news.push_back((member.id, News::Returned));
+        self.notices.push_back((member.id, NodeNotice::Returned));
     }
 
     fn end(&mut self, id: &NodeId) {
         if self.shards.remove(id).is_some() {
-            self.news.push_back((id.clone(), News::Ended));
+            self.notices.push_back((id.clone(), NodeNotice::Ended));
         }
     }
 
@@ -286,7 +286,9 @@ impl Nodes {
             match effect {
                 // A simulated node has only this shard.
                 Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Calm(epoch)),
-                effect => self.news.push_back((id.clone(), News::Effect(effect))),
+                effect => self
+                    .notices
+                    .push_back((id.clone(), NodeNotice::Effect(effect))),
             }
         }
         let (mut frame, cluster) = (Frame::default(), shard.engine().view().cluster);
@@ -327,6 +329,6 @@ fn subject(effect: &Effect) -> (Option<u64>, Option<&Key>) {
     }
 }
 
-fn member(name: &str, life: u64) -> Member {
-    Member::new(NodeId::new(name, life), name)
+fn member(name: &str, incarnation: u64) -> Member {
+    Member::new(NodeId::new(name, incarnation), name)
 }

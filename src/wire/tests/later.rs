@@ -13,7 +13,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::disks::StoreInfo;
 use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
-use crate::protocol::members::{Greeting, Role, Terms};
+use crate::protocol::members::{ClusterConfig, Hello, Role};
 use crate::protocol::part::{Arrived, Leased, OpenLinks, Settings, Shard};
 use crate::protocol::ring::Ring;
 use crate::protocol::site::Site;
@@ -48,7 +48,7 @@ struct ZonedMember {
     id: NodeId,
     addr: String,
     hosts: Hosts,
-    terms: Terms,
+    cluster_config: ClusterConfig,
     #[serde(default, skip_serializing_if = "is_default")]
     site: Option<Site>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -70,7 +70,7 @@ fn zoned(name: &str) -> ZonedMember {
         id: id(name),
         addr: "10.0.0.1:4000".to_owned(),
         hosts: Hosts::ALL,
-        terms: Terms::default(),
+        cluster_config: ClusterConfig::default(),
         site: Some(Site::of("a machine", "a zone")),
         store: None,
         off_disk: Vec::new(),
@@ -87,7 +87,7 @@ struct ZonedView {
     epoch: Epoch,
     members: Vec<ZonedMember>,
     leaving: Vec<NodeId>,
-    terms: Terms,
+    cluster_config: ClusterConfig,
     #[serde(default, skip_serializing_if = "is_default")]
     recovery: Option<Recovery>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -116,7 +116,7 @@ enum ToMembers {
     },
     _ViewWanted,
     /// A hello that lists the clusters in which the node has been.
-    Greeting {
+    Hello {
         serial: u64,
         role: Role,
         view: Option<ZonedView>,
@@ -172,7 +172,7 @@ fn a_node_may_have_several_addresses_and_a_zone_and_an_old_node_passes_them_on()
             epoch: Epoch(3),
             members: vec![zoned("a@h"), zoned("b@h")],
             leaving: vec![id("b@h")],
-            terms: Terms::default(),
+            cluster_config: ClusterConfig::default(),
             recovery: None,
             counts_zones: true,
         },
@@ -199,7 +199,7 @@ fn nobody_adds_so_much_to_a_member_that_views_become_too_long() {
 
 #[test]
 fn a_node_may_say_in_which_clusters_it_has_been() {
-    let old = Greeting {
+    let old = Hello {
         store: None,
         unawaited: Vec::new(),
         serial: 5,
@@ -215,14 +215,14 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
         refuses: None,
         listed: None,
     };
-    let old = members::Msg::Greeting(Box::new(old));
-    let ToMembers::Greeting { mut former, .. } = read(&old) else {
+    let old = members::Msg::Hello(Box::new(old));
+    let ToMembers::Hello { mut former, .. } = read(&old) else {
         panic!("a hello");
     };
     assert_eq!(former, []);
     former.push((ClusterId(1), Epoch(3)));
     let mut new: ToMembers = read(&old);
-    if let ToMembers::Greeting { former: has, .. } = &mut new {
+    if let ToMembers::Hello { former: has, .. } = &mut new {
         *has = former;
     }
     assert_eq!(read::<_, members::Msg>(&new), old);

@@ -9,7 +9,7 @@ use crate::protocol::disks::{Found, Manifest, Progress, StoreInfo};
 use crate::protocol::engine::{
     Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
-use crate::protocol::members::{Greeting, OnPossibleLoss, Refusal, Role, Terms};
+use crate::protocol::members::{ClusterConfig, Hello, OnPossibleLoss, Refusal, Role};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
     Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
@@ -23,7 +23,7 @@ pub(super) fn id(name: &str) -> NodeId {
 fn member(name: &str) -> Member {
     Member {
         hosts: Hosts::of(&["player", "room"]).expect("two names"),
-        terms: Terms {
+        cluster_config: ClusterConfig {
             lease: Millis(500),
             promise: Millis(700),
             backups: 2,
@@ -394,8 +394,8 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         handed_over: vec![id("c@h")],
         step,
     };
-    let greeting = |role, view: Option<View>| {
-        members::Msg::Greeting(Box::new(Greeting {
+    let hello = |role, view: Option<View>| {
+        members::Msg::Hello(Box::new(Hello {
             serial: 5,
             role,
             latest: view.as_ref().map(|view| Mark {
@@ -415,19 +415,19 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             wants: vec![NodeName::new("d@h")],
         }))
     };
-    let mut lists = greeting(Role::Looks, None);
-    if let members::Msg::Greeting(greeting) = &mut lists {
-        greeting.listed = Some(vec![NodeName::new("e@h")]);
+    let mut lists = hello(Role::Looks, None);
+    if let members::Msg::Hello(hello) = &mut lists {
+        hello.listed = Some(vec![NodeName::new("e@h")]);
     }
-    let mut shows = greeting(Role::Looks, None);
-    if let members::Msg::Greeting(greeting) = &mut shows {
-        (greeting.store, greeting.unawaited) = (Some(Box::new(store_info())), vec![id("b@h")]);
+    let mut shows = hello(Role::Looks, None);
+    if let members::Msg::Hello(hello) = &mut shows {
+        (hello.store, hello.unawaited) = (Some(Box::new(store_info())), vec![id("b@h")]);
     }
     let mut has_lost = shows.clone();
-    if let members::Msg::Greeting(greeting) = &mut has_lost {
+    if let members::Msg::Hello(hello) = &mut has_lost {
         let mut store_info = store_info();
         store_info.found.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
-        greeting.store = Some(Box::new(store_info));
+        hello.store = Some(Box::new(store_info));
     }
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
@@ -507,9 +507,9 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             },
         ),
         ("ViewWanted", members::Msg::ViewWanted { epoch }),
-        ("Greeting: looks", greeting(Role::Looks, None)),
-        ("Greeting: follows", greeting(Role::Follows(node), None)),
-        ("Greeting: member", greeting(Role::Member, Some(view()))),
+        ("Greeting: looks", hello(Role::Looks, None)),
+        ("Greeting: follows", hello(Role::Follows(node), None)),
+        ("Greeting: member", hello(Role::Member, Some(view()))),
         ("Greeting: lists", lists),
         ("Greeting: folder", shows),
         (

@@ -59,7 +59,7 @@ fn losses_and_outages_are_read_and_written_as_recorded() {
     let (mut view, mut store) = (restored_view(), store_info());
     view.members[0].knows_outages = true;
     let absent = Absent {
-        life: id("d@h"),
+        incarnation: id("d@h"),
         store: Some(StoreId(7)),
         changes: 70_000,
         until: Epoch(299),

@@ -67,7 +67,7 @@ fn nodes_come_back_on_other_hosts_with_one_data_directory() {
 fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts() {
     let (sandbox, mut hosts) = (Arc::new(Sandbox::calm()), Vec::new());
     let data = sandbox.path("data");
-    for life in 1..=3 {
+    for run_number in 1..=3 {
         let specs = on_new_hosts(
             &mut hosts,
             &[("app", &data), ("app", &data), ("web", &data)],
@@ -83,7 +83,10 @@ fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts()
             })
         });
         for (number, node) in nodes.iter().cycle().take(30).enumerate() {
-            assert_eq!(node.reward(&format!("player{number}"), 1), life.to_string());
+            assert_eq!(
+                node.reward(&format!("player{number}"), 1),
+                run_number.to_string()
+            );
         }
         // The node may end before it has answered.
         let _ = nodes[0].try_ask("stop_all");

@@ -4,27 +4,31 @@
 
 use statekeeper::protocol::types::NodeId;
 
-use super::super::calls::News;
+use super::super::calls::StateReport;
 use super::{Copies, OpId, Verdict};
 
 /// What actors have observed of each other.
 #[derive(Debug, Default)]
-pub struct Casts(Vec<News>);
+pub struct Casts(Vec<StateReport>);
 
 impl Casts {
-    pub fn heard(&mut self, news: News) {
-        self.0.push(news);
+    pub fn heard(&mut self, report: StateReport) {
+        self.0.push(report);
     }
 
     /// Checks the log of a key after healing, if no more nodes were lost than the backups cover.
     pub fn of_log(&self, key: usize, log: &[OpId]) -> Verdict {
-        let is_true = |news: &News| {
-            log.get(..news.count)
-                .is_some_and(|then| then.last() == news.last.as_ref())
+        let is_true = |report: &StateReport| {
+            log.get(..report.count)
+                .is_some_and(|then| then.last() == report.last.as_ref())
         };
-        match self.0.iter().find(|news| news.key == key && !is_true(news)) {
-            Some(news) => Err(format!(
-                "casts: an actor has observed {news:?}, and that key is {log:?}"
+        match self
+            .0
+            .iter()
+            .find(|report| report.key == key && !is_true(report))
+        {
+            Some(report) => Err(format!(
+                "casts: an actor has observed {report:?}, and that key is {log:?}"
             )),
             None => Ok(()),
         }
@@ -33,8 +37,13 @@ impl Casts {
 
 /// A shard releases a cast, or lets a handler make its call. The keepers may still be those of the
 /// previous view, which had fewer members.
-pub fn leaves(node: &NodeId, news: News, is_leased: bool, copies: Option<&Copies>) -> Verdict {
-    let News { key, ver, .. } = news;
+pub fn leaves(
+    node: &NodeId,
+    report: StateReport,
+    is_leased: bool,
+    copies: Option<&Copies>,
+) -> Verdict {
+    let StateReport { key, ver, .. } = report;
     let wrong = |what: &str| {
         Err(format!(
             "casts: {node} tells of version {ver} of key {key}, {what}"

@@ -29,7 +29,7 @@ use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, NodeId};
 use statekeeper::protocol::view::View;
 
-use super::calls::{Call, Counted, News, OpId, key};
+use super::calls::{Call, Counted, OpId, StateReport, key};
 
 pub use apart::Copies;
 pub use healed::Healed;
@@ -185,14 +185,14 @@ impl Invariants {
     }
 
     /// A node lets one of its actors report its state to another actor.
-    pub fn news_leaves(
+    pub fn report_sent(
         &mut self,
         node: &NodeId,
-        news: News,
+        report: StateReport,
         is_leased: bool,
         copies: Option<&Copies>,
     ) {
-        self.judge(casts::leaves(node, news, is_leased, copies));
+        self.judge(casts::leaves(node, report, is_leased, copies));
     }
 
     /// A timer's call has appended itself to this log.

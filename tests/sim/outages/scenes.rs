@@ -111,7 +111,7 @@ fn manifest(epoch: u64, base: u64) -> Manifest {
 /// others know of this many `changes`.
 fn returns(changes: u64, its_manifest: Manifest) -> Absent {
     let absent = |name, store| Absent {
-        life: NodeId::new(name, 1),
+        incarnation: NodeId::new(name, 1),
         store: Some(StoreId(store)),
         changes,
         until: Epoch(5),

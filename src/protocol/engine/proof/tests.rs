@@ -16,7 +16,7 @@ const ON_THE_MISSING: [&str; 5] = ["d@h", "e@h", "a@h", "b@h", "c@h"];
 /// The view that follows the view of all five members.
 fn outage() -> View {
     let absent = |name| Absent {
-        life: id(name),
+        incarnation: id(name),
         store: None,
         changes: 1,
         until: Epoch(1),

@@ -75,7 +75,7 @@ fn nobody_asks_for_another_node() {
 }
 
 #[test]
-fn joiners_wait_side_by_side_each_in_its_latest_life() {
+fn joiners_wait_side_by_side_each_in_its_latest_incarnation() {
     let mut node = Net::cluster(2).sims[0].node.clone();
     node.facts_mut().synced = false;
     for joiner in [member(2, 1), member(3, 2), member(2, 2), member(3, 1)] {
@@ -94,7 +94,7 @@ fn a_member_that_asks_again_is_shown_the_view() {
 }
 
 #[test]
-fn a_restarted_node_is_admitted_only_when_its_last_life_is_known_to_be_over() {
+fn a_restarted_node_is_admitted_only_when_its_last_incarnation_is_known_dead() {
     let mut node = Net::cluster(3).sims[0].node.clone();
     let peer = member(2, 2);
     asks_to_join(&mut node, &peer, &peer);
@@ -136,7 +136,7 @@ fn a_joiner_that_has_fallen_silent_is_not_admitted() {
 }
 
 #[test]
-fn a_life_that_was_evicted_is_not_admitted_again() {
+fn an_evicted_incarnation_is_not_admitted_again() {
     let mut node = Net::cluster(3).sims[0].node.clone();
     let gone = member(2, 1);
     let (from, msg) = (

@@ -101,7 +101,10 @@ fn whoever_connects_to_another_cluster_hears_of_it_and_forgets_the_peer() {
         net.connect(from, to, token);
         net.run(300);
         assert_eq!(net.answer(token), Some(Err(Failure::Established)));
-        assert_eq!(net.sims[from].node.contacts().last_life(&name(to)), None);
+        assert_eq!(
+            net.sims[from].node.contacts().last_incarnation(&name(to)),
+            None
+        );
     }
 }
 

@@ -10,7 +10,7 @@ fn a_node_learns_the_names_that_others_know() {
         a.step(Input::LinkUp(b.clone()));
         a.hear(
             &b,
-            Msg::Greeting(Box::new(Greeting {
+            Msg::Hello(Box::new(Hello {
                 known,
                 ..said(Role::Looks)
             })),

@@ -34,7 +34,7 @@ fn after_a_witnessed_death_the_survivor_of_two_goes_on_with_any_node() {
 }
 
 #[test]
-fn a_death_of_an_earlier_life_is_no_death() {
+fn a_death_of_an_earlier_incarnation_is_no_death() {
     let mut net = Net::cluster(3);
     for place in 0..2 {
         net.input(place, Input::Died(member(2, 0).id));
@@ -82,7 +82,7 @@ fn a_member_that_restarts_at_once_costs_the_others_no_more_than_a_promise() {
                 suspicion: Millis(60_000),
                 ..Timings::default()
             };
-            sim.node.facts_mut().terms = InForce::new(timings, TERMS);
+            sim.node.facts_mut().config = InForce::new(timings, CONFIG);
         }
         net.run(moment);
         net.kill(1);
@@ -93,7 +93,7 @@ fn a_member_that_restarts_at_once_costs_the_others_no_more_than_a_promise() {
 }
 
 #[test]
-fn a_later_life_proves_a_member_dead_by_answering_at_its_address_and_not_by_claiming_it() {
+fn a_later_incarnation_proves_a_member_dead_by_answering_at_its_address_and_not_by_claiming_it() {
     breaks(Defect::ClaimBelieved, |planted| {
         let mut node = Net::cluster(3).sims[0].node.clone();
         node.plant(planted);
@@ -106,10 +106,10 @@ fn a_later_life_proves_a_member_dead_by_answering_at_its_address_and_not_by_clai
         let out = step(&mut node, Input::LinkUp(later.clone()));
         let (name, addr) = (old.id.name.clone(), old.addr.clone());
         let asks = out.contains(&Effect::Identify { name, addr });
-        let lives = !node.known_dead().contains(&old.id);
+        let is_alive = !node.known_dead().contains(&old.id);
         let (called, peer) = (old.id.name.clone(), later);
         step(&mut node, Input::Answered { called, peer });
         assert!(node.known_dead().contains(&old.id));
-        asks && lives
+        asks && is_alive
     });
 }

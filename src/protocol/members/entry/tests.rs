@@ -31,7 +31,7 @@ fn a_lower_incarnation_is_told_the_known_one_and_takes_the_next() {
 }
 
 #[test]
-fn a_member_keeps_its_life_whatever_others_know() {
+fn a_member_keeps_its_incarnation_whatever_others_know() {
     let node = Net::cluster(3).sims[0].node.clone();
     let from = member(1, 1).id;
     let msg = Msg::Refused(Refusal::Evicted { known: 5 });
@@ -45,15 +45,15 @@ fn a_member_keeps_its_life_whatever_others_know() {
 }
 
 #[test]
-fn a_node_that_gives_up_its_leader_begins_a_new_life() {
-    breaks(Defect::OldLifeLooks, |planted| {
+fn a_node_that_gives_up_its_leader_begins_a_new_incarnation() {
+    breaks(Defect::OldIncarnationLooks, |planted| {
         let mut a = Alone::listed(2, planted);
         let b = member(1, 1);
         a.step(Input::LinkUp(b.clone()));
         let view = View::alone(ClusterId(7), b.clone());
         a.hear(
             &b,
-            Msg::Greeting(Box::new(Greeting {
+            Msg::Hello(Box::new(Hello {
                 view: Some(view),
                 ..said(Role::Member)
             })),
@@ -81,7 +81,7 @@ fn a_cluster_that_is_founded_after_another_continues_its_numbers() {
         a.step(Input::LinkUp(b.clone()));
         a.hear(
             &b,
-            Msg::Greeting(Box::new(Greeting {
+            Msg::Hello(Box::new(Hello {
                 latest: Some(former),
                 ..said(Role::Looks)
             })),
@@ -105,7 +105,7 @@ fn follower(n: usize) -> (Alone, Member) {
 }
 
 #[test]
-fn a_node_that_is_refused_begins_a_new_life_and_waits() {
+fn a_node_that_is_refused_begins_a_new_incarnation_and_backs_off() {
     let (mut a, b) = follower(2);
     a.hear(&b, Msg::Refused(Refusal::NameInUse));
     assert_eq!(

@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 #[test]
-fn a_survivor_waits_for_everybody_and_goes_on_with_those_that_come_back() {
+fn a_survivor_waits_for_all_known_nodes_and_continues_with_those_that_come_back() {
     let mut net = Net::cluster(3);
     let line = net.sims[2].node.view().cluster;
     net.kill(0);
@@ -41,7 +41,7 @@ fn two_survivors_of_five_go_on_together() {
 }
 
 #[test]
-fn nodes_with_one_list_found_one_cluster_when_everybody_is_there() {
+fn nodes_with_one_list_bootstrap_one_cluster_when_all_are_present() {
     for late in 0..4 {
         let mut net = listed(4);
         net.sims[late].stopped = true;
@@ -56,7 +56,7 @@ fn nodes_with_one_list_found_one_cluster_when_everybody_is_there() {
 }
 
 #[test]
-fn a_leader_waits_until_everybody_is_there() {
+fn a_leader_waits_until_all_known_nodes_are_present() {
     breaks(Defect::MostFollow, |planted| {
         let mut a = Alone::listed(3, planted);
         a.meet(&member(1, 1));
@@ -66,8 +66,8 @@ fn a_leader_waits_until_everybody_is_there() {
 }
 
 #[test]
-fn a_leader_waits_until_everybody_follows_its_invitation() {
-    breaks(Defect::GreetingIsEnough, |planted| {
+fn a_leader_waits_until_all_follow_its_invitation() {
+    breaks(Defect::HelloIsEnough, |planted| {
         let mut a = Alone::listed(3, planted);
         (1..3).for_each(|place| a.meet(&member(place, 1)));
         a.follow(&member(1, 1));
@@ -79,8 +79,8 @@ fn a_leader_waits_until_everybody_follows_its_invitation() {
 }
 
 #[test]
-fn a_follower_that_has_begun_a_new_life_is_invited_again() {
-    breaks(Defect::AnyLifeFollows, |planted| {
+fn a_follower_that_has_begun_a_new_incarnation_is_invited_again() {
+    breaks(Defect::AnyIncarnationFollows, |planted| {
         let mut a = Alone::listed(3, planted);
         (1..3).for_each(|place| a.meet(&member(place, 1)));
         let first = a.invites();

@@ -33,11 +33,11 @@ fn a_node_writes_down_whom_it_follows_before_it_says_so() {
         let b = member(1, 1);
         a.step(Input::LinkUp(b.clone()));
         let view = View::alone(ClusterId(7), b.clone());
-        let greeting = Greeting {
+        let hello = Hello {
             view: Some(view),
             ..said(Role::Member)
         };
-        let out = a.hear(&b, Msg::Greeting(Box::new(greeting)));
+        let out = a.hear(&b, Msg::Hello(Box::new(hello)));
         let told = out.iter().position(|e| {
             matches!(
                 e,

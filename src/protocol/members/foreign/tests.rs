@@ -15,13 +15,13 @@ fn meet_cluster(a: &mut Alone, cluster: u64, epoch: u64, places: &[usize]) {
             epoch: Epoch(epoch),
             ..View::alone(ClusterId(cluster), peer.clone())
         };
-        let greeting = Greeting {
+        let hello = Hello {
             latest: Some(view.mark()),
             view: Some(view),
             known: members.clone(),
             ..said(Role::Member)
         };
-        a.hear(peer, Msg::Greeting(Box::new(greeting)));
+        a.hear(peer, Msg::Hello(Box::new(hello)));
     }
 }
 
@@ -50,7 +50,7 @@ fn a_node_learns_no_names_and_no_epochs_from_another_cluster() {
         meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
         let names: Vec<NodeName> = a
             .node
-            .own_greeting()
+            .own_hello()
             .known
             .into_iter()
             .map(|m| m.id.name)
@@ -102,11 +102,11 @@ fn a_node_without_a_memory_joins_the_cluster_to_which_its_list_is_on_its_way_bac
     let (b, d) = (member(1, 1), member(3, 3));
     meet_cluster(&mut a, THEIRS, 9, &[3]);
     a.step(Input::LinkUp(b.clone()));
-    let greeting = Greeting {
+    let hello = Hello {
         latest: Some(mark(THEIRS, 9)),
         ..said(Role::Follows(d.id.clone()))
     };
-    a.hear(&b, Msg::Greeting(Box::new(greeting)));
+    a.hear(&b, Msg::Hello(Box::new(hello)));
     wait(&mut a, 9_000);
     assert_eq!(a.node.facts().role, Role::Follows(d.id));
 }
@@ -134,13 +134,13 @@ fn an_operator_of_the_other_cluster_can_call_a_node_that_has_no_memory() {
     meet_member(&mut a, &d, THEIRS, 9);
     wait(&mut a, 9_000);
     assert_eq!(a.node.facts().role, Role::Looks);
-    let greeting = Greeting {
+    let hello = Hello {
         serial: 2,
         view: Some(View::alone(ClusterId(THEIRS), d.clone())),
         wants: vec![name(0)],
         ..said(Role::Member)
     };
-    a.hear(&d, Msg::Greeting(Box::new(greeting)));
+    a.hear(&d, Msg::Hello(Box::new(hello)));
     wait(&mut a, 6_000);
     assert_eq!(a.node.facts().role, Role::Follows(d.id));
 }
@@ -165,14 +165,14 @@ fn a_node_of_another_cluster_is_not_waited_for_but_asked() {
     let c = member(2, 3);
     let seen = vec![(a.node.me().id.clone(), a.invites())];
     let view = View::alone(ClusterId(THEIRS), c.clone());
-    let greeting = Greeting {
+    let hello = Hello {
         serial: 2,
         latest: Some(view.mark()),
         view: Some(view),
         seen,
         ..said(Role::Member)
     };
-    a.hear(&c, Msg::Greeting(Box::new(greeting)));
+    a.hear(&c, Msg::Hello(Box::new(hello)));
     assert!(a.has_founded());
     assert_eq!(a.node.view().cluster, ClusterId(OURS));
 }

@@ -13,7 +13,7 @@ fn a_number_that_no_cluster_reaches_is_not_continued() {
     a.step(Input::LinkUp(b.clone()));
     a.hear(
         &b,
-        Msg::Greeting(Box::new(Greeting {
+        Msg::Hello(Box::new(Hello {
             latest: Some(absurd),
             ..said(Role::Looks)
         })),
@@ -25,7 +25,7 @@ fn a_number_that_no_cluster_reaches_is_not_continued() {
 }
 
 #[test]
-fn a_greeting_is_repeated() {
+fn a_hello_is_retransmitted() {
     let mut a = Alone::listed(3, Planted::NONE);
     let b = member(1, 1);
     a.meet(&b);
@@ -33,7 +33,7 @@ fn a_greeting_is_repeated() {
         matches!(
             e,
             Effect::Send {
-                msg: Msg::Greeting(_),
+                msg: Msg::Hello(_),
                 ..
             }
         )

@@ -127,7 +127,7 @@ fn a_node_that_is_to_refuse_waits_for_its_operator_before_it_founds_after_a_loss
         });
         let b = member(1, 1);
         a.meet(&b);
-        a.greet(&b, Role::Follows(a.node.me().id.clone()), a.invites());
+        a.send_hello(&b, Role::Follows(a.node.me().id.clone()), a.invites());
         a.hear(
             &b,
             Msg::Join {

@@ -16,7 +16,7 @@ impl Members {
         let twins = stores.twins().filter(|_| facts.view.members.len() == 1);
         let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), Wait::HasSameStore)));
         if let Role::Follows(leader) = &facts.role {
-            let view = self.greetings.of(leader).and_then(|it| it.view.as_ref());
+            let view = self.hellos.of(leader).and_then(|it| it.view.as_ref());
             let twin = view.and_then(|view| twin_of(&facts.me, view));
             let twin = twin.filter(|twin| facts.links.contains(&twin.id));
             return match twin {
@@ -24,16 +24,17 @@ impl Members {
                 None => waits,
             };
         }
-        let wait = |(life, why): (NodeId, Absence)| {
+        let wait = |(incarnation, why): (NodeId, Absence)| {
             // A member that is still reading its store may have shown nothing yet, or only what it
             // had before it joined.
-            let reads = facts.view.waits() && stores.reading().any(|id| id.name == life.name);
+            let reads =
+                facts.view.waits() && stores.reading().any(|id| id.name == incarnation.name);
             let wait = match why {
-                _ if reads && facts.links.has_name(&life.name) => Wait::Reads,
-                _ if stores.is_foreign(&life.name) => Wait::IsForeign,
+                _ if reads && facts.links.has_name(&incarnation.name) => Wait::Reads,
+                _ if stores.is_foreign(&incarnation.name) => Wait::IsForeign,
                 why => Wait::Absent(why),
             };
-            (life.name, wait)
+            (incarnation.name, wait)
         };
         waits.extend(self.awaited().into_iter().map(wait));
         if waits.is_empty() && facts.view.waits() {
@@ -102,13 +103,18 @@ impl Members {
         self.restore = restore;
         let given_up = given_up
             .iter()
-            .filter_map(|life| self.silent_life_of(&life.name));
-        for life in given_up.chain(replaced).collect::<Vec<_>>() {
-            for id in self.contacts.other_names_of(&life).iter().chain([&life]) {
+            .filter_map(|incarnation| self.silent_incarnation_of(&incarnation.name));
+        for incarnation in given_up.chain(replaced).collect::<Vec<_>>() {
+            for id in self
+                .contacts
+                .other_names_of(&incarnation)
+                .iter()
+                .chain([&incarnation])
+            {
                 self.contacts.forget(id);
             }
-            if self.facts.view.contains(&life) {
-                self.mark_dead(life, out);
+            if self.facts.view.contains(&incarnation) {
+                self.mark_dead(incarnation, out);
             }
         }
     }
@@ -120,19 +126,24 @@ impl Members {
         let awaited = self.awaited();
         let is_only_awaited = |name: &&NodeName| {
             let runs = facts.links.has_name(name) || **name == facts.me.id.name;
-            let is_known = self.contacts.last_life(name).is_some();
-            awaited.iter().any(|(life, _)| life.name == **name) && (runs || !is_known)
+            let is_known = self.contacts.last_incarnation(name).is_some();
+            awaited
+                .iter()
+                .any(|(incarnation, _)| incarnation.name == **name)
+                && (runs || !is_known)
         };
-        let lives = names.iter().flat_map(|it| restore::lives_of(stores, it));
+        let incarnations = names
+            .iter()
+            .flat_map(|it| restore::incarnations_of(stores, it));
         let dead = names.iter().filter(|name| !is_only_awaited(name));
-        (lives.collect(), dead.cloned().collect())
+        (incarnations.collect(), dead.cloned().collect())
     }
 
     /// Adapts the view that admits `joiner` to the contents of its store. `have_all`: whether the
     /// other disks have all copies.
     pub(super) fn admit(&self, mut view: View, joiner: &Member, have_all: bool) -> View {
         let shown = self
-            .greetings
+            .hellos
             .of(&joiner.id)
             .and_then(|it| it.store.as_deref());
         if view.waits() || outages::is_missed(&view, joiner, shown) {
@@ -173,19 +184,21 @@ impl Members {
         if self.facts.role != Role::Looks {
             return Vec::new();
         }
-        let everybody = self.everybody();
-        let names = everybody.to_ask();
-        names.filter_map(|name| self.silent_life_of(name)).collect()
+        let bootstrap = self.bootstrap();
+        let names = bootstrap.to_ask();
+        names
+            .filter_map(|name| self.silent_incarnation_of(name))
+            .collect()
     }
 
     /// The last known incarnation of `name`, unless this node hears a node of that name.
-    fn silent_life_of(&self, name: &NodeName) -> Option<NodeId> {
+    fn silent_incarnation_of(&self, name: &NodeName) -> Option<NodeId> {
         let facts = &self.facts;
         let member = facts.view.named(name).map(|member| &member.id);
         let is_heard = facts.links.has_name(name)
             || *name == facts.me.id.name
             || member.is_some_and(|id| self.health.heard_lately(facts, id));
-        let last = member.max(self.contacts.last_life(name));
+        let last = member.max(self.contacts.last_incarnation(name));
         last.filter(|_| !is_heard).cloned()
     }
 }

@@ -9,7 +9,7 @@ use crate::protocol::members::contacts::NAMES_MAX;
 use crate::protocol::members::dead;
 use crate::protocol::members::entry::{self, JOIN_HEARTBEATS};
 use crate::protocol::members::files;
-use crate::protocol::members::greetings::GREETING_HEARTBEATS;
+use crate::protocol::members::greetings::HELLO_HEARTBEATS;
 use crate::protocol::members::interface::{Effect, Failure, Input, Neighbour, answer, refused};
 use crate::protocol::members::leave::Leave;
 use crate::protocol::members::messages::{Msg, Refusal, Role};
@@ -29,7 +29,7 @@ impl Members {
         }
         if let Some(pause) = self.facts.advance(now) {
             self.health.on_pause(now, pause);
-            self.greetings.on_pause(pause);
+            self.hellos.on_pause(pause);
             self.disks.on_pause(pause);
         }
         // Heartbeats change nothing that join or bootstrap depends on.
@@ -104,7 +104,7 @@ impl Members {
                 }
             }
             Input::Stale { known } => self.on_stale(known, out),
-            Input::Renew(epoch) => self.wishes.renew(facts, epoch),
+            Input::Renew(epoch) => self.planner.renew(facts, epoch),
             Input::Answered { called, peer } => {
                 if called != peer.id.name {
                     self.contacts.learn_alias(facts, &called, &peer);
@@ -157,7 +157,7 @@ impl Members {
             }
             Msg::ViewIs { view, asked } => self.on_view_is(from, view, asked, out)?,
             Msg::ViewWanted { epoch } => news::on_view_wanted(&self.facts, from, epoch, out),
-            Msg::Greeting(greeting) => self.on_greeting(from, *greeting, out)?,
+            Msg::Hello(hello) => self.on_hello(from, *hello, out)?,
             Msg::Join { member, met } => {
                 sound::check_join(from, &member.id)?;
                 self.admission
@@ -199,10 +199,10 @@ impl Members {
     fn tend_links(&mut self, out: &mut Vec<Effect>) {
         let facts = &self.facts;
         self.health.hang_up_silent(facts, out);
-        self.greetings.hang_up_silent(facts, &self.health, out);
+        self.hellos.hang_up_silent(facts, &self.health, out);
         self.health.dial_missing(facts, out);
         if self.heartbeat.every(IDENTIFY_HEARTBEATS) {
-            self.identify_later_lives(out);
+            self.identify_later_incarnations(out);
         }
     }
 
@@ -211,10 +211,10 @@ impl Members {
         contacts.dial(facts, out);
         contacts.dial_aliases(facts, out);
         if facts.role != Role::Member {
-            contacts.forget_unlisted(&self.greetings);
+            contacts.forget_unlisted(&self.hellos);
         }
         if facts.synced && self.serving.until() > facts.now {
-            contacts.forget_absent(facts, &self.greetings, self.bootstrap_state.is_by_number());
+            contacts.forget_absent(facts, &self.hellos, self.bootstrap_state.is_by_number());
         }
     }
 
@@ -223,7 +223,7 @@ impl Members {
         let facts = &self.facts;
         while let Some(peer) = self.connects.first_late(facts.now) {
             let unmet = self.admission.unmet_by(facts, &self.health, &peer);
-            let failure = connect::why_late(&peer, &self.everybody(), unmet);
+            let failure = connect::why_late(&peer, &self.bootstrap(), unmet);
             self.connects
                 .fail_late(facts.now, &peer, failure, &mut self.contacts, out);
         }
@@ -233,8 +233,8 @@ impl Members {
         {
             out.push(entry::join(facts, leader));
         }
-        if self.heartbeat.every(GREETING_HEARTBEATS) {
-            self.greetings.repeat();
+        if self.heartbeat.every(HELLO_HEARTBEATS) {
+            self.hellos.repeat();
         }
         let missing = self.waiting_for();
         self.outages.fail_late(facts.now, missing.clone(), out);
@@ -254,13 +254,13 @@ impl Members {
         self.hear(&peer.id);
         match self.health.watches(&peer.id) {
             true => self.pinger().ping(&peer.id, out),
-            false => self.identify_later_lives(out),
+            false => self.identify_later_incarnations(out),
         }
     }
 
     fn on_link_down(&mut self, peer: &NodeId, refused: bool, out: &mut Vec<Effect>) {
         self.facts.links.remove(peer);
-        self.greetings.on_link_down(peer);
+        self.hellos.on_link_down(peer);
         self.doubts.on_link_down(peer);
         self.contacts.on_link_down(self.facts.now, &peer.name);
         self.entry.on_link_down(&self.facts, peer, refused);
@@ -275,12 +275,12 @@ impl Members {
     fn hear(&mut self, from: &NodeId) {
         match self.health.watches(from) {
             true => self.health.hear(self.facts.now, from),
-            false => self.greetings.hear(self.facts.now, from),
+            false => self.hellos.hear(self.facts.now, from),
         }
     }
 
     /// Checks who answers at the address of each member that has a later incarnation linked.
-    fn identify_later_lives(&mut self, out: &mut Vec<Effect>) {
+    fn identify_later_incarnations(&mut self, out: &mut Vec<Effect>) {
         let facts = &self.facts;
         for Member { id, addr, .. } in facts.dead.unproven(&facts.view, &facts.links) {
             if self.facts.planted.has(Defect::ClaimBelieved) {
@@ -312,7 +312,7 @@ impl Members {
             let order = Order::Accept(facts.view.epoch);
             self.outages.order(facts, order, token, out);
         } else {
-            self.losses.accept(facts, &self.greetings, token, out);
+            self.losses.accept(facts, &self.hellos, token, out);
         }
     }
 
@@ -331,8 +331,9 @@ impl Members {
                 for id in &members {
                     self.mark_dead(id.clone(), out);
                 }
-                let absent = outages::awaited(&self.facts.view).map(|(life, _)| life);
-                let absent = Vec::from_iter(absent.filter(|life| names.contains(&life.name)));
+                let absent = outages::awaited(&self.facts.view).map(|(incarnation, _)| incarnation);
+                let absent =
+                    Vec::from_iter(absent.filter(|incarnation| names.contains(&incarnation.name)));
                 match absent.is_empty() || self.facts.view.waits() {
                     true => self.forgets.wait_for(&self.facts, members, token, out),
                     // Evictions take priority over the view that carries out this command.

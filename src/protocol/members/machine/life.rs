@@ -12,7 +12,7 @@ use crate::protocol::members::forget;
 use crate::protocol::members::greetings;
 use crate::protocol::members::interface::{Effect, Failure};
 use crate::protocol::members::leave::{self, Leave, Prospects};
-use crate::protocol::members::messages::{Greeting, Role};
+use crate::protocol::members::messages::{Hello, Role};
 use crate::protocol::members::sound;
 use crate::protocol::types::{ClusterId, Epoch, Millis, NodeId};
 use crate::protocol::view::View;
@@ -25,48 +25,48 @@ impl Members {
     /// the resulting hello.
     pub(super) fn drive_entry(&mut self, out: &mut Vec<Effect>) {
         // A node that seemed foreign may have turned out not to be.
-        if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
+        if self.facts.role != Role::Member || self.bootstrap().is_led_by_me() {
             for id in self.doubts.doubted().clone() {
                 self.weigh(&id);
             }
         }
         self.follow(out);
         if let Role::Follows(leader) = &self.facts.role
-            && self.entry.is_hopeless(&self.facts, &self.greetings, leader)
+            && self.entry.is_hopeless(&self.facts, &self.hellos, leader)
         {
-            match self.facts.planted.has(Defect::OldLifeLooks) {
+            match self.facts.planted.has(Defect::OldIncarnationLooks) {
                 true => self.facts.role = Role::Looks,
-                false => self.begin_next_life(0, out),
+                false => self.begin_next_incarnation(0, out),
             }
         }
-        let asked = self.everybody().to_invite();
+        let asked = self.bootstrap().to_invite();
         self.bootstrap_state.invite(asked, self.facts.planted);
         self.found(out);
-        self.greet(out);
+        self.send_hellos(out);
         self.connects
-            .answer_decided(&self.facts, &mut self.contacts, &self.greetings, out);
+            .answer_decided(&self.facts, &mut self.contacts, &self.hellos, out);
     }
 
-    pub(super) fn on_greeting(
+    pub(super) fn on_hello(
         &mut self,
         from: &NodeId,
-        greeting: Greeting,
+        hello: Hello,
         out: &mut Vec<Effect>,
     ) -> Result<(), String> {
-        if self.greetings.is_outdated(from, &greeting) {
+        if self.hellos.is_outdated(from, &hello) {
             return Ok(());
         }
-        sound::check_greeting(&greeting)?;
-        let view = greeting.view.clone();
+        sound::check_hello(&hello)?;
+        let view = hello.view.clone();
         if let Some(founded) = &view
             && self.clusters().moves_with(from, founded)
         {
             self.contacts.learn_view(self.facts.now, founded);
             files::remember(&self.facts, &self.contacts, out);
         }
-        let gone = forget::vouched_for(&self.facts, &self.health, &greeting);
-        let unawaited = greeting.unawaited.clone();
-        self.greetings.insert(from, greeting);
+        let gone = forget::vouched_for(&self.facts, &self.health, &hello);
+        let unawaited = hello.unawaited.clone();
+        self.hellos.insert(from, hello);
         self.weigh(from);
         if !self.doubts.doubted().contains(from) {
             self.restore.forget(unawaited);
@@ -78,14 +78,14 @@ impl Members {
     pub(super) fn on_name_in_use(&mut self, from: &NodeId, out: &mut Vec<Effect>) {
         self.connects.on_name_in_use(&from.name, out);
         if self.facts.follows(from) {
-            self.begin_next_life(0, out);
+            self.begin_next_incarnation(0, out);
             self.entry.on_name_in_use(&self.facts);
         }
     }
 
     pub(super) fn on_stale(&mut self, known: u64, out: &mut Vec<Effect>) {
         if entry::is_stale(&self.facts, known) {
-            self.begin_next_life(known, out);
+            self.begin_next_incarnation(known, out);
         }
     }
 
@@ -125,7 +125,7 @@ impl Members {
         self.contacts.learn_view(self.facts.now, view);
         self.entry.on_evicted(&self.facts);
         let namesake = view.named(&self.facts.me.id.name);
-        self.begin_next_life(namesake.map_or(0, |m| m.id.incarnation), out);
+        self.begin_next_incarnation(namesake.map_or(0, |m| m.id.incarnation), out);
     }
 
     /// Finishes a leave that needs no further view change, or cannot get one.
@@ -139,7 +139,7 @@ impl Members {
             leased_until: self.serving.until(),
             has_joiner: joiner.is_some(),
             expects_others: self.bootstrap_state.is_by_number()
-                || self.everybody().to_ask().next().is_some(),
+                || self.bootstrap().to_ask().next().is_some(),
         };
         if let Some(leave) = self.leave.take_if(|leave| leave.poll(facts, &prospects)) {
             self.finish_leave(leave, out);
@@ -166,18 +166,18 @@ impl Members {
     }
 
     /// This node's hello. The serial is assigned when it is sent.
-    pub(super) fn greeting(&self) -> Greeting {
+    pub(super) fn hello(&self) -> Hello {
         let (facts, contacts) = (&self.facts, &self.contacts);
         let is_needed = facts.role != Role::Member || facts.view.waits();
         let store = self.disks.store().filter(|_| is_needed);
-        Greeting {
+        Hello {
             serial: 0,
             role: facts.role.clone(),
             view: (facts.role == Role::Member).then(|| facts.view.clone()),
             latest: contacts.latest(),
-            leads: self.everybody().is_led_by_me(),
+            leads: self.bootstrap().is_led_by_me(),
             invites: self.bootstrap_state.number().unwrap_or(0),
-            seen: self.greetings.invitations(),
+            seen: self.hellos.invitations(),
             known: contacts.known().cloned().collect(),
             forgotten: contacts.forgotten().collect(),
             wants: self.clusters().wanted().cloned().collect(),
@@ -188,11 +188,11 @@ impl Members {
         }
     }
 
-    fn greet(&mut self, out: &mut Vec<Effect>) {
+    fn send_hellos(&mut self, out: &mut Vec<Effect>) {
         let unmet = self.admission.unmet(&self.facts, &self.health);
         let audience = greetings::audience(&self.facts, &self.health, &unmet);
         if !audience.is_empty() {
-            self.greetings.send(self.greeting(), &audience, out);
+            self.hellos.send(self.hello(), &audience, out);
         }
     }
 
@@ -200,7 +200,7 @@ impl Members {
     fn weigh(&mut self, from: &NodeId) {
         let (contacts, connects) = (&mut self.contacts, self.connects.waiting());
         self.doubts
-            .weigh(from, &self.facts, contacts, &self.greetings, connects);
+            .weigh(from, &self.facts, contacts, &self.hellos, connects);
     }
 
     /// Asks a leader to admit this node, if there is one to follow.
@@ -208,7 +208,7 @@ impl Members {
         let clusters = Clusters {
             facts: &self.facts,
             contacts: &self.contacts,
-            greetings: &self.greetings,
+            hellos: &self.hellos,
             connects: self.connects.waiting(),
         };
         let Some(leader) = self.entry.choose_leader(clusters) else {
@@ -224,12 +224,12 @@ impl Members {
 
     /// Bootstraps a cluster if all known nodes follow this node.
     fn found(&mut self, out: &mut Vec<Effect>) {
-        let (facts, everybody) = (&self.facts, self.everybody());
-        let ready = facts.role == Role::Looks && everybody.follows() && everybody.has_listened();
+        let (facts, bootstrap) = (&self.facts, self.bootstrap());
+        let ready = facts.role == Role::Looks && bootstrap.follows() && bootstrap.has_listened();
         if !ready || !self.admission.has_admissible(facts, &self.health) {
             return;
         }
-        let latest = entry::former_cluster(facts, &self.contacts, &self.greetings);
+        let latest = entry::former_cluster(facts, &self.contacts, &self.hellos);
         let former = latest.map(|latest| latest.epoch);
         let has_stores = latest.is_some_and(|it| !self.stores().plan_for(it.cluster).is_empty());
         if !has_stores && self.losses.refuse_founding(facts, former) {
@@ -248,14 +248,14 @@ impl Members {
 
     /// Begins a new incarnation above `known`, in a view of its own. The driver drops the
     /// connections and the state.
-    fn begin_next_life(&mut self, known: u64, out: &mut Vec<Effect>) {
+    fn begin_next_incarnation(&mut self, known: u64, out: &mut Vec<Effect>) {
         self.forgets.abandon(out);
         self.outages.abandon(out);
         if let Some(leave) = self.leave.take() {
             out.push(leave.answer(Err(Failure::Overtaken)));
         }
         let mut effects = Vec::new();
-        let disks = self.disks.next_life(&mut effects);
+        let disks = self.disks.next_incarnation(&mut effects);
         out.extend(effects.into_iter().map(Effect::Disk));
         let old = &self.facts;
         let me = entry::next_identity(old, known);
@@ -264,15 +264,15 @@ impl Members {
             joined: old.joined,
             has_records_of: old.has_records_of,
             planted: old.planted,
-            ..Facts::new(me, ClusterId(self.dice.next_u64()), old.terms.started())
+            ..Facts::new(me, ClusterId(self.dice.next_u64()), old.config.started())
         };
         // Only the fields named here outlive an incarnation.
         *self = Self {
-            heartbeat: self.heartbeat.next_life(),
-            losses: std::mem::take(&mut self.losses).into_next_life(),
-            contacts: std::mem::take(&mut self.contacts).into_next_life(facts.now),
+            heartbeat: self.heartbeat.next_incarnation(),
+            losses: std::mem::take(&mut self.losses).into_next_incarnation(),
+            contacts: std::mem::take(&mut self.contacts).into_next_incarnation(facts.now),
             bootstrap_state: BootstrapState::new(self.bootstrap_state.begin_with()),
-            entry: self.entry.next_life(),
+            entry: self.entry.next_incarnation(),
             connects: std::mem::take(&mut self.connects),
             disks,
             restore: std::mem::take(&mut self.restore),

@@ -38,8 +38,8 @@ impl Members {
         let looks = self.facts.role != Role::Member;
         let leader_refuses = || match &self.facts.role {
             Role::Follows(leader) => {
-                let greeting = self.greetings.of(leader);
-                greeting.is_some_and(|greeting| greeting.refuses.is_some())
+                let hello = self.hellos.of(leader);
+                hello.is_some_and(|hello| hello.refuses.is_some())
             }
             Role::Looks | Role::Member => false,
         };
@@ -50,8 +50,8 @@ impl Members {
         } else if self.facts.view.waits()
             || looks
                 && (self.facts.role != Role::Looks
-                    || self.everybody().to_ask().next().is_some()
-                    || self.everybody().too_few() > 0
+                    || self.bootstrap().to_ask().next().is_some()
+                    || self.bootstrap().too_few() > 0
                     || !self.waits().is_empty())
         {
             Status::Joining
@@ -74,7 +74,7 @@ impl Members {
 
     /// The number of nodes that bootstrap needs and the number present, while too few are present.
     pub fn begins_later(&self) -> Option<(usize, usize)> {
-        let missing = Some(self.everybody().too_few()).filter(|missing| *missing > 0)?;
+        let missing = Some(self.bootstrap().too_few()).filter(|missing| *missing > 0)?;
         let needed = self.bootstrap_state.begin_with();
         Some((needed, needed - missing))
     }
@@ -101,8 +101,8 @@ impl Members {
 
     /// The nodes that do not answer.
     fn missing(&self) -> Vec<NodeName> {
-        if self.facts.role != Role::Member || self.everybody().is_led_by_me() {
-            return self.everybody().missing();
+        if self.facts.role != Role::Member || self.bootstrap().is_led_by_me() {
+            return self.bootstrap().missing();
         }
         let others = self.facts.view.ids().filter(|id| **id != self.facts.me.id);
         let silent = others.filter(|id| {

@@ -32,8 +32,8 @@ impl Members {
         &mut self.losses
     }
 
-    pub(in crate::protocol::members) fn own_greeting(&self) -> Greeting {
-        self.greeting()
+    pub(in crate::protocol::members) fn own_hello(&self) -> Hello {
+        self.hello()
     }
 
     pub(in crate::protocol::members) fn next_joiner(&self) -> Option<&Member> {

@@ -13,7 +13,7 @@ use crate::protocol::members::loss::Toll;
 use crate::protocol::members::news::{self, Outvoted, Verdict};
 use crate::protocol::members::sound;
 use crate::protocol::members::vote::{Vote, Voter};
-use crate::protocol::members::wish::{self, Needs, Wish, Wishes};
+use crate::protocol::members::wish::{self, DesiredView, Needs, ViewPlanner};
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
 
@@ -40,8 +40,8 @@ impl Members {
         let recovered = self
             .outages
             .next_view(facts, self.restore.limits(), is_durable);
-        let everybody_follows = self.everybody().follows();
-        self.vote.let_survivors_decide(everybody_follows);
+        let all_follow = self.bootstrap().follows();
+        self.vote.let_survivors_decide(all_follow);
         let agreement = self.vote.agreement();
         let needs = Needs {
             joiner,
@@ -50,11 +50,12 @@ impl Members {
             is_ordered: self.outages.has_orders(),
             leaves: self.leave.is_some() && leave::wants_mark(facts),
             has_voted: agreement.voted(),
-            after_loss: everybody_follows
-                .then(|| wish::epoch_after_loss(facts, &self.greetings, &self.dice)),
+            after_loss: all_follow.then(|| wish::epoch_after_loss(facts, &self.hellos, &self.dice)),
         };
-        let wish = self.wishes.choose(facts, health, &needs).map(|wish| {
-            let mut view = self.losses.judge(facts, health, wish.view, self.manifest());
+        let desired = self.planner.choose(facts, health, &needs).map(|desired| {
+            let mut view = self
+                .losses
+                .judge(facts, health, desired.view, self.manifest());
             if facts.synced {
                 view.set_vanished(Vec::new());
             }
@@ -65,9 +66,12 @@ impl Members {
                 }
                 view = self.admit(view, joiner, have_all == Some(true));
             }
-            Wish { view, ..wish }
+            DesiredView { view, ..desired }
         });
-        if let Some(next) = self.turn.next_move(facts, agreement, wish, &mut self.dice) {
+        if let Some(next) = self
+            .turn
+            .next_move(facts, agreement, desired, &mut self.dice)
+        {
             self.with_voter(out, |voter| voter.make(next));
         }
     }
@@ -173,8 +177,8 @@ impl Members {
         self.lease.install(facts.now, &facts.view);
         self.health.install(facts, same_line);
         self.heartbeat.install();
-        self.greetings.hear_all(facts.now);
-        self.wishes = Wishes::default();
+        self.hellos.hear_all(facts.now);
+        self.planner = ViewPlanner::default();
         self.turn.install();
         self.vote = Vote::new(facts);
         self.outvoted = None;

@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 #[test]
-fn a_node_evicted_while_alive_comes_back_as_a_new_life() {
+fn a_node_evicted_while_alive_comes_back_as_a_new_incarnation() {
     let mut net = Net::cluster(3);
     net.isolate(&[2], &[0, 1]);
     net.until(4_000, "an eviction", |net| net.serving(&[0, 1]));
@@ -19,7 +19,7 @@ fn a_node_evicted_while_alive_comes_back_as_a_new_life() {
 }
 
 #[test]
-fn a_stopped_process_that_wakes_comes_back_as_a_new_life() {
+fn a_stopped_process_that_resumes_comes_back_as_a_new_incarnation() {
     let mut net = Net::cluster(3);
     net.sims[0].stopped = true;
     net.until(4_000, "an eviction", |net| net.serving(&[1, 2]));

@@ -89,11 +89,11 @@ fn a_refused_view_is_told_with_what_is_wrong_and_what_was_expected() {
         "lists a@h before a@h; expected sorted members, one per name",
     );
     spoilt(
-        |view| view.terms.lease = Millis(1_251),
+        |view| view.cluster_config.lease = Millis(1_251),
         "has a lease of 1251 ms; expected at most its promise of 1250 ms",
     );
     spoilt(
-        |view| view.terms.backups = 1024,
+        |view| view.cluster_config.backups = 1024,
         "wants 1024 backups; expected fewer than 1024",
     );
     spoilt(
@@ -107,7 +107,7 @@ fn a_refused_view_is_told_with_what_is_wrong_and_what_was_expected() {
 }
 
 #[test]
-fn a_refused_proposal_greeting_or_join_is_told_with_what_arrived_and_what_was_expected() {
+fn a_refused_proposal_hello_or_join_is_reported_with_what_arrived_and_what_was_expected() {
     let node = &Net::cluster(2).sims[0].node;
     let ballot = agreement::Ballot {
         round: 9,
@@ -123,13 +123,13 @@ fn a_refused_proposal_greeting_or_join_is_told_with_what_arrived_and_what_was_ex
     let reason = "a proposal is for epoch 2; expected epoch 3, or the first after a loss";
     refuses(node, proposal, reason);
 
-    let greeting = Greeting {
+    let hello = Hello {
         serial: 99,
         known: vec![member(2, 1); 2_049],
         ..said(Role::Looks)
     };
     let reason = "a greeting has 2049 known nodes; expected at most 2048";
-    refuses(node, Msg::Greeting(Box::new(greeting)), reason);
+    refuses(node, Msg::Hello(Box::new(hello)), reason);
 
     let (member, met) = (member(2, 9), Vec::new());
     let reason = "a request to join names c@h#9; expected its sender, b@h#1";

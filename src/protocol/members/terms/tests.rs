@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 /// The config with which an operator restarts the nodes.
-const OTHERS: Terms = Terms {
+const OTHERS: ClusterConfig = ClusterConfig {
     lease: Millis(2_000),
     promise: Millis(2_500),
     backups: 2,
@@ -12,17 +12,17 @@ const OTHERS: Terms = Terms {
 
 impl Net {
     /// Kills the process at `place`, and restarts it with the given config, and perhaps a defect.
-    fn restart_with(&mut self, place: usize, terms: Terms, planted: impl Into<Planted>) {
+    fn restart_with(&mut self, place: usize, config: ClusterConfig, planted: impl Into<Planted>) {
         self.kill(place);
         let me = member(place, self.sims[place].node.me().id.incarnation + 1);
         self.restart(place, me.id.incarnation);
         let timings = Timings {
-            lease: terms.lease,
-            promise: terms.promise,
+            lease: config.lease,
+            promise: config.promise,
             ..Timings::default()
         };
-        let node = Members::new(me, ClusterId(self.now), timings, terms.backups as usize, 1);
-        let mut node = node.with_on_possible_loss(terms.on_possible_loss);
+        let node = Members::new(me, ClusterId(self.now), timings, config.backups as usize, 1);
+        let mut node = node.with_on_possible_loss(config.on_possible_loss);
         node.plant(planted);
         node.handle(Millis(1), Input::Tick, &mut Vec::new());
         self.sims[place].node = node;
@@ -34,9 +34,9 @@ impl Net {
         });
     }
 
-    fn in_force(&self) -> Vec<Terms> {
+    fn in_force(&self) -> Vec<ClusterConfig> {
         let views = self.sims.iter().map(|sim| sim.node.view());
-        views.map(|view| view.terms).collect()
+        views.map(|view| view.cluster_config).collect()
     }
 }
 
@@ -44,7 +44,7 @@ impl Net {
 fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
     let mut net = Net::cluster(3);
     for place in 0..3 {
-        assert_eq!(net.in_force(), [TERMS; 3], "{place} were restarted");
+        assert_eq!(net.in_force(), [CONFIG; 3], "{place} were restarted");
         net.restart_with(place, OTHERS, Planted::NONE);
     }
     net.until(1_000, "the last one brings them", |net| {
@@ -53,9 +53,12 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
     assert_eq!(net.losses, []);
     for sim in &net.sims {
         let node = &sim.node;
-        assert_eq!(node.facts().terms.on_possible_loss, OnPossibleLoss::Refuse);
+        assert_eq!(node.facts().config.on_possible_loss, OnPossibleLoss::Refuse);
         assert_eq!(
-            (node.facts().terms.backups, node.facts().terms.timings.lease),
+            (
+                node.facts().config.backups,
+                node.facts().config.timings.lease
+            ),
             (2, OTHERS.lease)
         );
     }
@@ -66,10 +69,10 @@ fn members_that_differ_for_good_keep_to_the_settings_in_force() {
     let mut net = Net::cluster(3);
     net.restart_with(0, OTHERS, Planted::NONE);
     let refuses =
-        |net: &Net| net.sims[0].node.facts().terms.on_possible_loss == OnPossibleLoss::Refuse;
+        |net: &Net| net.sims[0].node.facts().config.on_possible_loss == OnPossibleLoss::Refuse;
     assert!(!refuses(&net));
     net.run(10_000);
-    assert_eq!(net.in_force(), [TERMS; 3]);
+    assert_eq!(net.in_force(), [CONFIG; 3]);
     assert!((0..3).all(|place| net.status(place) == Status::Serving));
 }
 
@@ -93,7 +96,7 @@ fn a_node_that_keeps_to_its_own_settings_answers_nobody_where_the_others_do() {
         after_a_loss(Planted::NONE),
         (Status::Serving, Status::Serving)
     );
-    let (own, _) = after_a_loss(Defect::OwnTerms.into());
+    let (own, _) = after_a_loss(Defect::OwnConfig.into());
     assert_eq!(own, Status::Refusing);
 }
 
@@ -106,12 +109,12 @@ fn a_backup_counts_when_it_is_in_place() {
     net.sync = false;
     net.kill(2);
     net.until(10_000, "the others go on", |net| net.seen_by(0) == [0, 1]);
-    assert_eq!(net.sims[0].node.facts().terms.backups, 1);
+    assert_eq!(net.sims[0].node.facts().config.backups, 1);
     net.sync = true;
     net.until(1_000, "all have the same", |net| {
         net.in_force()[0] == OTHERS
     });
     net.until(1_000, "and the copies are there", |net| {
-        net.sims[0].node.facts().terms.backups == 2
+        net.sims[0].node.facts().config.backups == 2
     });
 }

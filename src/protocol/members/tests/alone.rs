@@ -38,10 +38,10 @@ impl Alone {
 
     /// A peer sends its hello, with its role and the last invitation from this node that it has
     /// seen.
-    pub(crate) fn greet(&mut self, from: &Member, role: Role, seen: u64) -> Vec<Effect> {
+    pub(crate) fn send_hello(&mut self, from: &Member, role: Role, seen: u64) -> Vec<Effect> {
         self.serials += 1;
         let (me, serial) = (self.node.me().id.clone(), self.serials);
-        let greeting = Greeting {
+        let hello = Hello {
             store: None,
             unawaited: Vec::new(),
             serial,
@@ -57,18 +57,18 @@ impl Alone {
             refuses: None,
             listed: None,
         };
-        self.hear(from, Msg::Greeting(Box::new(greeting)))
+        self.hear(from, Msg::Hello(Box::new(hello)))
     }
 
     /// A peer connects, and looks for a cluster.
     pub(crate) fn meet(&mut self, peer: &Member) {
         self.step(Input::LinkUp(peer.clone()));
-        self.greet(peer, Role::Looks, 0);
+        self.send_hello(peer, Role::Looks, 0);
     }
 
     pub(crate) fn follow(&mut self, peer: &Member) {
         let (me, seen) = (self.node.me().id.clone(), self.invites());
-        self.greet(peer, Role::Follows(me), seen);
+        self.send_hello(peer, Role::Follows(me), seen);
         let member = peer.clone();
         self.hear(
             peer,
@@ -80,7 +80,7 @@ impl Alone {
     }
 
     pub(crate) fn invites(&self) -> u64 {
-        self.node.own_greeting().invites
+        self.node.own_hello().invites
     }
 
     pub(crate) fn has_founded(&self) -> bool {
@@ -89,8 +89,8 @@ impl Alone {
 }
 
 /// The hello of a node that knows no other node.
-pub(crate) fn said(role: Role) -> Greeting {
-    Greeting {
+pub(crate) fn said(role: Role) -> Hello {
+    Hello {
         store: None,
         unawaited: Vec::new(),
         serial: 1,
@@ -128,9 +128,9 @@ pub(crate) fn meet_member(a: &mut Alone, peer: &Member, cluster: u64, epoch: u64
 
 pub(crate) fn meet_member_of(a: &mut Alone, peer: &Member, view: View) {
     a.step(Input::LinkUp(peer.clone()));
-    let greeting = Greeting {
+    let hello = Hello {
         view: Some(view),
         ..said(Role::Member)
     };
-    a.hear(peer, Msg::Greeting(Box::new(greeting)));
+    a.hear(peer, Msg::Hello(Box::new(hello)));
 }

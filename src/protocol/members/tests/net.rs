@@ -10,7 +10,7 @@ use crate::protocol::disks;
 pub(crate) type Pair = (usize, usize);
 
 /// The cluster config of a node with the default timings and one backup.
-pub(crate) const TERMS: Terms = Terms {
+pub(crate) const CONFIG: ClusterConfig = ClusterConfig {
     lease: Millis(1_000),
     promise: Millis(1_250),
     backups: 1,

@@ -25,7 +25,7 @@ fn nobody_is_admitted_with_a_view_that_may_bring_a_loss_to_accept() {
         let next = node
             .vote()
             .agreement()
-            .wish()
+            .desired()
             .expect("it proposes the next view");
         assert!(!next.contains(&back.id), "it would not know of the loss");
     }

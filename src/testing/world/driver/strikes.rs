@@ -22,7 +22,7 @@ impl Driver {
                     node.name
                 ));
                 self.nodes.kill(&node);
-                self.take_news();
+                self.take_notices();
             }
             (Fault::Partition, _) if self.may_lose(&node) => {
                 self.story.mark(format!(
