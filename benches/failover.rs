@@ -136,9 +136,9 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
                 None
             }
         };
-        let (half, rest) = players.split_at(PLAYERS / 2);
+        let (half, other_half) = players.split_at(PLAYERS / 2);
         thread::scope(|scope| {
-            for (node, players) in [("b", half), ("c", rest)] {
+            for (node, players) in [("b", half), ("c", other_half)] {
                 let node = cluster.node(node);
                 scope.spawn(move || reward_all(&node, players));
             }
@@ -147,7 +147,7 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
         match (loss, killed) {
             (_, Some(killed)) => drop(cluster.restart(&killed)),
             (Loss::Freeze, None) => cluster.cont("a"),
-            (_, None) => machines.as_ref().expect("machines").heal("a"),
+            (_, None) => machines.as_ref().expect("machines").plug_in("a"),
         }
         cluster.wait_serving();
         for player in &players {

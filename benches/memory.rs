@@ -147,12 +147,12 @@ fn drive() -> Res<()> {
     let players: usize = options.value("--players", 200_000)?;
     let mut rows = in_play(players, false)?;
     rows.extend(in_play(players, true)?);
-    let (rest, awake) = (
+    let (passivated, active) = (
         options.value("--rest", 1_000_000)?,
         options.value("--awake", 50_000)?,
     );
-    rows.extend(at_rest(rest, awake, false)?);
-    rows.extend(at_rest(rest, awake, true)?);
+    rows.extend(measure_passivated(passivated, active, false)?);
+    rows.extend(measure_passivated(passivated, active, true)?);
     for (number, component) in COMPONENTS.iter().enumerate() {
         eprintln!("{component}");
         let mut process = Process::start(this(&format!("part {number}"))?)?;
@@ -223,7 +223,7 @@ fn in_play(players: usize, shared: bool) -> Res<Vec<Row>> {
 
 /// Measures passivated players on three nodes, and then with some of them active. The figures are
 /// sums over all processes.
-fn at_rest(players: usize, awake: usize, shared: bool) -> Res<Vec<Row>> {
+fn measure_passivated(players: usize, active: usize, shared: bool) -> Res<Vec<Row>> {
     let dir = tempfile::tempdir()?;
     let mode = Mode {
         idle_ms: IDLE_MS,
@@ -250,21 +250,24 @@ fn at_rest(players: usize, awake: usize, shared: bool) -> Res<Vec<Row>> {
     }
     // The allocator releases unused memory within moments.
     thread::sleep(SETTLE);
-    let at_rest: u64 = fleet.resident()?.iter().sum();
-    let share = awake / NODES;
+    let with_passivated: u64 = fleet.resident()?.iter().sum();
+    let share = active / NODES;
     for node in 0..NODES {
         let from = node * share;
         fleet.nodes[node]
             .process
             .order(&format!("wake {from} {}", from + share), "woken")?;
     }
-    let with_awake: u64 = fleet.resident()?.iter().sum();
+    let with_active: u64 = fleet.resident()?.iter().sum();
     let way = way(shared);
-    let per_record = (at_rest - before) as f64 / (2 * players) as f64;
+    let per_record = (with_passivated - before) as f64 / (2 * players) as f64;
     Ok(vec![
         (format!("three nodes, empty, {way}"), before as f64),
-        ("with the players at rest".to_owned(), at_rest as f64),
+        (
+            "with the players at rest".to_owned(),
+            with_passivated as f64,
+        ),
         ("of that, per record".to_owned(), per_record),
-        ("with some awake".to_owned(), with_awake as f64),
+        ("with some awake".to_owned(), with_active as f64),
     ])
 }

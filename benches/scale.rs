@@ -11,7 +11,7 @@
 //! The columns:
 //!
 //! - `view`: the time until the last node had the new view.
-//! - `heal`: the repair time, from when the first node had the view until the last had all copies
+//! - `repair`: the repair time, from when the first node had the view until the last had all copies
 //!   in place.
 //! - `whole`: the time of both together.
 //! - `moved`: the records that went to another node. After a kill, these are the records that the
@@ -107,7 +107,7 @@ struct Plan {
 
 /// The figures of the cluster before any change.
 #[derive(Clone, Copy, Debug)]
-struct Calm {
+struct Baseline {
     per_s: f64,
     /// Of the slowest node.
     p99_us: u64,
@@ -195,17 +195,17 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
     fleet.make(players, 1)?;
     let lost = fleet.nodes[nodes - 1].name.clone();
-    let census = fleet.census(&lost)?;
-    let held = census[nodes - 1].0 + census.iter().map(|(_, kept)| kept).sum::<u64>();
+    let counts = fleet.count_players(&lost)?;
+    let held = counts[nodes - 1].0 + counts.iter().map(|(_, kept)| kept).sum::<u64>();
 
     tell("rewards");
     fleet.load(plan.in_flight, players)?;
     thread::sleep(Duration::from_secs(1));
-    let calm = calm(&mut fleet, plan.wait)?;
+    let baseline = baseline(&mut fleet, plan.wait)?;
     let mut course = Course {
         plan,
         fleet,
-        calm,
+        baseline,
         rows: Vec::new(),
     };
 
@@ -219,7 +219,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     // Count only now, because listing all players keeps the nodes busy, and would delay the
     // clients.
     let fresh = &course.fleet.nodes[nodes].name.clone();
-    let kept = course.fleet.census(fresh)?;
+    let kept = course.fleet.count_players(fresh)?;
     let moved = kept.iter().map(|(_, kept)| kept).sum();
     course.moved(moved);
 
@@ -251,14 +251,14 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     Ok(course.rows)
 }
 
-fn calm(fleet: &mut Fleet, wait: Duration) -> Res<Calm> {
+fn baseline(fleet: &mut Fleet, wait: Duration) -> Res<Baseline> {
     fleet.latency()?;
     let from = Mark::now()?;
     thread::sleep(wait);
     let to = Mark::now()?;
     let window = fleet.window(from.us, to.us)?;
     let (_, p99_us) = fleet.latency()?;
-    Ok(Calm {
+    Ok(Baseline {
         per_s: per_s(window),
         p99_us,
         bytes_per_reward: (to.wire - from.wire) as f64 / window.answers as f64,
@@ -273,7 +273,7 @@ fn per_s(window: Window) -> f64 {
 struct Course {
     plan: Plan,
     fleet: Fleet,
-    calm: Calm,
+    baseline: Baseline,
     rows: Vec<Row>,
 }
 
@@ -281,7 +281,10 @@ impl Course {
     fn row(&mut self, change: &'static str, from: Mark, to: Mark) -> Res<()> {
         thread::sleep(AFTERMATH);
         let Self {
-            plan, fleet, calm, ..
+            plan,
+            fleet,
+            baseline,
+            ..
         } = self;
         let seen = fleet.change(from.us, fleet.nodes.len())?;
         let meanwhile = fleet.window(from.us, seen.whole_us)?;
@@ -291,18 +294,19 @@ impl Course {
         self.rows.push(Row {
             nodes: plan.nodes,
             players: plan.players,
-            rewards_per_s: calm.per_s,
-            p99_us: calm.p99_us,
+            rewards_per_s: baseline.per_s,
+            p99_us: baseline.p99_us,
             change,
             view_ms: (seen.decided_us - from.us) as f64 / 1e3,
             heal_ms: (seen.whole_us - seen.first_us) as f64 / 1e3,
             whole_ms: (seen.whole_us - from.us) as f64 / 1e3,
             moved: 0,
             moved_share: 0.0,
-            bytes: ((to.wire - from.wire) as f64 - rewards.answers as f64 * calm.bytes_per_reward)
+            bytes: ((to.wire - from.wire) as f64
+                - rewards.answers as f64 * baseline.bytes_per_reward)
                 .max(0.0),
             records_per_s: 0.0,
-            rate_share: per_s(meanwhile) / calm.per_s,
+            rate_share: per_s(meanwhile) / baseline.per_s,
             stall_ms: stall.worst_us as f64 / 1e3,
             failed: 0,
         });
@@ -362,7 +366,7 @@ fn print(rows: &[Row]) {
 }
 
 /// The least-squares line through the points, as intercept and slope.
-fn fit(points: &[(f64, f64)]) -> Option<(f64, f64)> {
+fn least_squares(points: &[(f64, f64)]) -> Option<(f64, f64)> {
     let n = points.len() as f64;
     let mean = |of: fn(&(f64, f64)) -> f64| points.iter().map(of).sum::<f64>() / n;
     let (x, y) = (mean(|p| p.0), mean(|p| p.1));
@@ -384,8 +388,8 @@ fn laws(rows: &[Row]) {
             let rows = rows.iter().filter(|row| row.change == change);
             rows.map(|row| (x(row), y(row))).collect()
         };
-        let heal = of(|row| row.heal_ms / 1e3, |row| row.moved as f64);
-        let Some((fixed, each)) = fit(&heal) else {
+        let repair = of(|row| row.heal_ms / 1e3, |row| row.moved as f64);
+        let Some((fixed, each)) = least_squares(&repair) else {
             println!("\n{change}: no law from one size; give several --players");
             continue;
         };
@@ -393,13 +397,16 @@ fn laws(rows: &[Row]) {
             "\n{change}: seconds of repair = {fixed:.3} + {:.2} us * records moved",
             each * 1e6
         );
-        if let Some((at_0, growth)) = fit(&of(|row| row.view_ms, |row| row.players as f64)) {
+        if let Some((at_0, growth)) =
+            least_squares(&of(|row| row.view_ms, |row| row.players as f64))
+        {
             println!(
                 "  the view is decided after {at_0:.1} ms + {:.2} ms per million players",
                 growth * 1e6
             );
         }
-        if let Some((at_0, growth)) = fit(&of(|row| row.view_ms, |row| row.nodes as f64)) {
+        if let Some((at_0, growth)) = least_squares(&of(|row| row.view_ms, |row| row.nodes as f64))
+        {
             println!("  the view is decided after {at_0:.1} ms + {growth:.2} ms per node");
         }
         // In a run, all nodes share this machine. In the large cluster, each has its own machine,

@@ -248,8 +248,12 @@ mod tests {
             let mut answer = String::new();
             let mut socket = send(addr, request, id).await?;
             tokio::time::timeout(12 * PATIENCE, socket.read_to_string(&mut answer)).await??;
-            let (head, rest) = answer.split_once("\r\n\r\n").ok_or("no head")?;
-            assert_eq!((&head[9..12], rest.trim()), (status, body), "{request}");
+            let (head, remainder) = answer.split_once("\r\n\r\n").ok_or("no head")?;
+            assert_eq!(
+                (&head[9..12], remainder.trim()),
+                (status, body),
+                "{request}"
+            );
         }
         Ok(())
     }

@@ -129,10 +129,10 @@ impl<'a> Operation<'a> {
     /// Parses the operation of a request. None if no node of this release sends such a request.
     pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
         let (_, waiting, asked) = read_waiting(asked)?;
-        let (&what, rest) = asked.split_first()?;
+        let (&what, tail) = asked.split_first()?;
         Some(match what {
             CALL => {
-                let call = rest;
+                let call = tail;
                 Self::Call { waiting, call }
             }
             DELETE => Self::Delete,
@@ -141,7 +141,7 @@ impl<'a> Operation<'a> {
             TIMERS => Self::Timers,
             STATE => Self::State,
             IMPORT => {
-                let (replaces, content) = rest.split_first()?;
+                let (replaces, content) = tail.split_first()?;
                 Self::Import {
                     replaces: *replaces > 0,
                     content,
@@ -187,17 +187,17 @@ impl Probe {
 /// follows.
 fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
     let mut waiting = Waiting::new();
-    let [OF_HANDLER, rest @ ..] = asked else {
+    let [OF_HANDLER, tail @ ..] = asked else {
         return Some((0, waiting, asked));
     };
-    let (number, rest) = rest.split_first_chunk()?;
-    let (count, mut rest) = rest.split_first_chunk()?;
+    let (number, tail) = tail.split_first_chunk()?;
+    let (count, mut tail) = tail.split_first_chunk()?;
     for _ in 0..u16::from_le_bytes(*count) {
-        let (hash, after) = rest.split_first_chunk()?;
+        let (hash, after) = tail.split_first_chunk()?;
         waiting.push(u64::from_le_bytes(*hash));
-        rest = after;
+        tail = after;
     }
-    Some((u64::from_le_bytes(*number), waiting, rest))
+    Some((u64::from_le_bytes(*number), waiting, tail))
 }
 
 /// The caller and number of a request, if a handler waits for its answer.

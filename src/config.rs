@@ -87,7 +87,7 @@ pub const WAITING_BYTES_MIN: usize = 64 * 1024 * 1024;
 
 /// The minimum memory of an active actor and of its record, as `benches/memory.rs` measures it.
 /// Used for the defaults in a container.
-const AWAKE_BYTES: usize = 12 * 1024;
+const ACTIVE_BYTES: usize = 12 * 1024;
 const RECORD_BYTES: usize = 256;
 
 /// The most backups of one actor.
@@ -133,7 +133,7 @@ impl Config {
             call_timeout: Duration::from_secs(10),
             idle: Duration::from_secs(600),
             actors_max: (memory / 2 / RECORD_BYTES).min(10_000_000),
-            awake_max: (memory / 4 / AWAKE_BYTES).min(200_000),
+            awake_max: (memory / 4 / ACTIVE_BYTES).min(200_000),
             waiting_max: 100_000,
             waiting_bytes_max: (memory / 8).clamp(WAITING_BYTES_MIN, 256 * 1024 * 1024),
         }

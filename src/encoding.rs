@@ -96,12 +96,12 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
     // MessagePack serializes a variant as its name, or as a map from its name to its contents.
     let name = call.strip_prefix(&[0x81]).unwrap_or(call);
-    let (len, rest) = match name {
-        [marker @ 0xa0..=0xbf, rest @ ..] => (marker & 0x1f, rest),
-        [0xd9, len, rest @ ..] => (*len, rest),
+    let (len, tail) = match name {
+        [marker @ 0xa0..=0xbf, tail @ ..] => (marker & 0x1f, tail),
+        [0xd9, len, tail @ ..] => (*len, tail),
         _ => return None,
     };
-    str::from_utf8(rest.get(..usize::from(len))?).ok()
+    str::from_utf8(tail.get(..usize::from(len))?).ok()
 }
 
 /// The most characters of a value that are shown.
@@ -121,7 +121,7 @@ pub(crate) fn show(bytes: &[u8]) -> String {
 fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a [u8]> {
     let (&marker, after) = bytes.split_first()?;
     let (len, values) = extent(marker, after)?;
-    let (own, mut rest) = after.split_at_checked(usize::try_from(len).ok()?)?;
+    let (own, mut tail) = after.split_at_checked(usize::try_from(len).ok()?)?;
     if text.len() > SHOWN_MAX || depth == 0 {
         return None;
     }
@@ -134,12 +134,12 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
                 (_, true) => ": ",
                 (_, false) => ", ",
             });
-            rest = show_next(rest, depth - 1, text)?;
+            tail = show_next(tail, depth - 1, text)?;
         }
         text.push(if is_map { '}' } else { ']' });
-        return Some(rest);
+        return Some(tail);
     }
-    let value = &bytes[..bytes.len() - rest.len()];
+    let value = &bytes[..bytes.len() - tail.len()];
     let text_of = |value: &[u8]| -> Option<String> {
         let mut reader = Deserializer::from_read_ref(value);
         Some(match marker {
@@ -160,7 +160,7 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
             .chars()
             .take(SHOWN_MAX),
     );
-    Some(rest)
+    Some(tail)
 }
 
 /// Serializes a state of an actor type that has this [`VERSION`](crate::GenServer::VERSION).
@@ -190,7 +190,7 @@ fn begin_state(version: u32, to: &mut Vec<u8>) {
 /// Splits a serialized state into its schema version and its MessagePack.
 pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
     match bytes.split_first() {
-        Some((&VERSIONED, rest)) => match rest.split_first_chunk() {
+        Some((&VERSIONED, tail)) => match tail.split_first_chunk() {
             Some((version, state)) => Ok((u32::from_le_bytes(*version), state)),
             None => Err("it is truncated".to_owned()),
         },
@@ -274,20 +274,20 @@ fn is_valid(bytes: &[u8]) -> bool {
 }
 
 /// The bytes after the first value. None if the value is truncated or nested too deeply.
-fn after_value(mut rest: &[u8]) -> Option<&[u8]> {
+fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
     // How many values remain in the innermost array or map, and in the enclosing ones.
     let (mut missing, mut around) = (1, SmallVec::<[u64; 8]>::new());
     loop {
         while missing == 0 {
             match around.pop() {
                 Some(outer) => missing = outer,
-                None => return Some(rest),
+                None => return Some(tail),
             }
         }
         missing -= 1;
-        let (&marker, after) = rest.split_first()?;
+        let (&marker, after) = tail.split_first()?;
         let (bytes, values) = extent(marker, after)?;
-        rest = after.get(usize::try_from(bytes).ok()?..)?;
+        tail = after.get(usize::try_from(bytes).ok()?..)?;
         if values > 0 {
             if around.len() == DEPTH_MAX {
                 return None;

@@ -94,7 +94,7 @@ mod tests {
     /// The link targets of a text, both inline and in reference definitions.
     fn links(text: &str) -> Vec<&str> {
         let inline = text.split("](").skip(1);
-        let inline = inline.filter_map(|rest| Some(rest.split_once(')')?.0));
+        let inline = inline.filter_map(|tail| Some(tail.split_once(')')?.0));
         let defined = text.lines().filter(|line| line.starts_with('['));
         let defined = defined.filter_map(|line| Some(line.split_once("]: ")?.1));
         inline.chain(defined).collect()

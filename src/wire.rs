@@ -203,23 +203,23 @@ impl Frame {
 
 /// Reads a frame. Its messages continue to its end, or to the first error.
 pub(crate) fn read_frame(bytes: &[u8]) -> Result<(ClusterId, Head, Messages<'_>), DecodeError> {
-    let mut rest = check_version(bytes)?;
-    let header = growing::next(&mut rest).ok_or(malformed(bytes, "a frame with a header"))?;
+    let mut remaining = check_version(bytes)?;
+    let header = growing::next(&mut remaining).ok_or(malformed(bytes, "a frame with a header"))?;
     let header: Header =
         growing::read(header).map_err(|_| malformed(header, "the header of a frame"))?;
-    Ok((header.cluster, header.into_head(), Messages { rest }))
+    Ok((header.cluster, header.into_head(), Messages { remaining }))
 }
 
 /// The messages of a frame.
 #[derive(Debug)]
 pub(crate) struct Messages<'a> {
-    rest: &'a [u8],
+    remaining: &'a [u8],
 }
 
 impl<'a> Messages<'a> {
     fn take(&mut self) -> Result<Read<'a>, DecodeError> {
-        let truncated = malformed(self.rest, "a whole message");
-        let msg = growing::next(&mut self.rest).ok_or(truncated)?;
+        let truncated = malformed(self.remaining, "a whole message");
+        let msg = growing::next(&mut self.remaining).ok_or(truncated)?;
         if let [PUT | HOLD, ..] = msg {
             return read_copy(msg).ok_or(malformed(msg, "a copy of an actor with a valid key"));
         }
@@ -250,12 +250,12 @@ impl<'a> Iterator for Messages<'a> {
     type Item = Result<Read<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
+        if self.remaining.is_empty() {
             return None;
         }
         let read = self.take();
         if read.is_err() {
-            self.rest = &[];
+            self.remaining = &[];
         }
         Some(read)
     }
@@ -288,7 +288,7 @@ fn read_message<'a, M: Deserialize<'a>>(msg: &'a [u8]) -> Result<M, DecodeError>
 /// Checks the version, and returns the bytes after it.
 fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
-        Some((&VERSION, rest)) => Ok(rest),
+        Some((&VERSION, remaining)) => Ok(remaining),
         Some((&other, _)) => Err(DecodeError::Version(other)),
         None => Err(malformed(bytes, "a version")),
     }

@@ -165,7 +165,7 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
 }
 
 #[tokio::test]
-async fn a_timer_whose_handler_did_not_reach_another_server_rings_again() {
+async fn a_timer_whose_handler_did_not_reach_another_actor_fires_again() {
     let stage = Stage::new().await;
     stage.purse.send_replace(false);
     let hall = stage.hall();

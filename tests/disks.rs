@@ -35,7 +35,7 @@ enum Call {
     Change(ReplyTo<Version>),
     /// Sets a timer, which casts to the actor of that name.
     Remind(SystemTime, String, ReplyTo<()>),
-    Ring(String),
+    Fire(String),
     End(ReplyTo<()>),
     /// Adds one, and casts this call to the next actor, this many more times.
     Relay(u64, ReplyTo<()>),
@@ -84,10 +84,10 @@ fn handle<G: GenServer<Call = Call>>(cx: &Context<G>, call: Call, total: &mut u6
             to.reply(&cx.version())
         }
         Call::Remind(time, whom, to) => {
-            cx.timer("reminder").at(time, Call::Ring(whom))?;
+            cx.timer("reminder").at(time, Call::Fire(whom))?;
             to.reply(&())
         }
-        Call::Ring(whom) => {
+        Call::Fire(whom) => {
             cx.server::<G>(&whom).cast(Call::Add(1, ReplyTo::NOBODY))?;
             Ok(Answer::NONE)
         }
@@ -212,7 +212,7 @@ async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
 }
 
 #[tokio::test]
-async fn a_timer_that_was_due_while_the_power_was_off_rings_once() -> Res {
+async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     // On a busy machine the timer may fire before the power is off. Then the next attempt gets more
     // time.

@@ -134,7 +134,7 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
     }
 
     /// Waits until an actor is passivated.
-    async fn rests(&self, key: &str) -> Res<()> {
+    async fn wait_passivated(&self, key: &str) -> Res<()> {
         while self.resides(key).await? {
             sleep(LOOK).await;
         }
@@ -154,7 +154,7 @@ macro_rules! scenes {
 }
 
 scenes! {
-    who_is_at_work_does_not_go_to_rest: at_work,
+    a_busy_actor_is_not_passivated: at_work,
     nobody_waits_for_ever_behind_a_slow_call: given_up,
     a_node_leaves_when_its_handlers_are_through: leaving,
     a_server_type_chooses_who_may_begin: names,
@@ -164,13 +164,13 @@ async fn at_work<const TOGETHER: bool>() -> Res<()> {
     let mut scene = Scene::<TOGETHER>::begin(PATIENCE, IDLE).await?;
     // The passivation of another actor shows that the idle timeout has passed.
     assert_eq!(scene.add("idle", 1).await?, 1);
-    scene.rests("idle").await?;
+    scene.wait_passivated("idle").await?;
     assert!(scene.resides("slow").await?, "it is at work");
     scene.let_go();
     assert_eq!((&mut scene.slow).await??, 6);
     let begun = scene.course.begun.load(Ordering::SeqCst);
     assert_eq!(begun, 1, "handled once");
-    scene.rests("slow").await?;
+    scene.wait_passivated("slow").await?;
     assert_eq!(scene.add("slow", 1).await?, 7);
     Ok(())
 }
@@ -225,7 +225,7 @@ async fn names<const TOGETHER: bool>() -> Res<()> {
         sleep(LOOK).await;
     }
     assert_eq!(scene.add("slow", 1).await, Ok(7), "who exists goes on");
-    scene.rests("slow").await?;
+    scene.wait_passivated("slow").await?;
     assert_eq!(scene.add("slow", 1).await, Ok(8), "also after passivation");
     assert!(node.delete::<Slow<TOGETHER>>("slow").await?);
     assert!(!node.delete::<Slow<TOGETHER>>("slow").await?);

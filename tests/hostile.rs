@@ -82,7 +82,7 @@ fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
             "honest nodes are believed: {:?}",
             world.refused
         );
-        world.heal();
+        world.recover();
         assert_eq!(world.is_released(), Ok(()), "{:?}", world.answers);
         for kind in ["reply", "overloaded", "unknown"] {
             assert!(world.answers.contains_key(kind), "no {kind} at all");

@@ -335,7 +335,7 @@ fn every_deliberate_defect_is_planted_in_a_check() {
         .iter()
         .filter(|defect| {
             let name = format!("Defect::{defect:?}");
-            let end = |rest: &str| !rest.starts_with(char::is_alphanumeric);
+            let end = |tail: &str| !tail.starts_with(char::is_alphanumeric);
             !text.split(&name).skip(1).any(end)
         })
         .collect();
@@ -352,8 +352,8 @@ fn each_rule_names_its_file_and_each_file_its_rule() {
         if let Some(heading) = line.strip_prefix("//! # ") {
             subject = heading.to_lowercase();
         } else if let Some(rule) = line.strip_prefix("//! - **") {
-            let (name, rest) = rule.split_once("** (`").expect("a name, and a file");
-            let (file, _) = rest.split_once('`').expect("the end of the file");
+            let (name, tail) = rule.split_once("** (`").expect("a name, and a file");
+            let (file, _) = tail.split_once('`').expect("the end of the file");
             let is_row = |row: &str| row.contains(&format!("| {name} |")) && row.contains(file);
             assert!(map.lines().any(is_row), "source.md has no row for {name}");
             stated.insert((root.join(file), format!("**{name}** ({subject}).")));

@@ -324,8 +324,8 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
     }
     let [said, _] = reasons().await;
     let mib_after = |words: &str| -> Res<u64> {
-        let (_, rest) = said.split_once(words).ok_or(said.as_str())?;
-        Ok(rest.split(' ').next().unwrap_or_default().parse()?)
+        let (_, tail) = said.split_once(words).ok_or(said.as_str())?;
+        Ok(tail.split(' ').next().unwrap_or_default().parse()?)
     };
     let (least, advised) = (mib_after("needs about ")?, mib_after("start it with ")?);
     assert!((72..=80).contains(&least), "{said}");

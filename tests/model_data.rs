@@ -44,7 +44,7 @@ const TOGETHER: Cfg = Cfg {
 /// One client, whose actor may be passivated whenever it is idle.
 const RESTED: Cfg = Cfg {
     clients: 1,
-    rests: 1,
+    passivations: 1,
     crashes: 0,
     evicts: 0,
     live_every: 1,

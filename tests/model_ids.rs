@@ -3,7 +3,7 @@
 //! duplicated or reordered. Requests with a client id are applied once within the retention time of
 //! ids: see [`clients`].
 //!
-//! The [`Issuer`]s and the [`Ring`] are the real ones. A sent message can arrive at any later time,
+//! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any later time,
 //! repeatedly, or never. The actor can crash, and then restarts from its backup. Only backed-up
 //! requests are answered. If the actor keeps fewer replies than there are requests in flight, it
 //! may refuse a request only if it has executed that one or a later one of the same node.
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::ring::{Ids, Issuer, Known, RING_LEN, Ring};
+use statekeeper::protocol::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, Issuer, Known};
 use statekeeper::protocol::types::{NodeId, RequestId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -31,14 +31,14 @@ struct Config {
     /// The total number of requests that are abandoned.
     given_up: u8,
     /// The size of the dedup window.
-    ring_len: usize,
+    dedup_len: usize,
     planted: Planted,
 }
 
 /// An actor: its dedup window, and how often it applied each request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Server {
-    ring: Ring,
+    dedup: DedupWindow,
     applied: BTreeMap<RequestId, u8>,
 }
 
@@ -152,9 +152,9 @@ impl Model for Config {
                     again,
                     ..Ids::default()
                 };
-                match s.server.ring.judge(ids, self.planted) {
+                match s.server.dedup.judge(ids, self.planted) {
                     Known::New => {
-                        s.server.ring.remember(ids, b"reply", self.ring_len);
+                        s.server.dedup.remember(ids, b"reply", self.dedup_len);
                         *s.server.applied.entry(id).or_default() += 1;
                     }
                     Known::Replied(_) => {}
@@ -188,11 +188,11 @@ impl Model for Config {
             Property::always(KNOWN, |config: &Self, s: &State| {
                 let applied = |id: &RequestId| s.server.applied.contains_key(id);
                 let mut open = s.open().map(|(_, id)| id).filter(applied);
-                let known = |id| s.server.ring.iter().any(|(known, _)| known == id);
+                let known = |id| s.server.dedup.iter().any(|(known, _)| known == id);
                 !s.refused && (config.forgets() || open.all(known))
             }),
             Property::sometimes(FORGETS, |_, s: &State| {
-                s.server.ring.len() < s.server.applied.len()
+                s.server.dedup.len() < s.server.applied.len()
             }),
         ]
     }
@@ -201,7 +201,7 @@ impl Model for Config {
 impl Config {
     /// Whether the actor may evict replies that were never received.
     fn forgets(&self) -> bool {
-        self.ring_len < RING_LEN
+        self.dedup_len < DEDUP_WINDOW_LEN
     }
 }
 
@@ -211,7 +211,7 @@ const ONE: Config = Config {
     resends: 2,
     crashes: 1,
     given_up: 1,
-    ring_len: RING_LEN,
+    dedup_len: DEDUP_WINDOW_LEN,
     planted: Planted::NONE,
 };
 
@@ -252,8 +252,14 @@ fn what_two_nodes_forward_is_applied_once() {
 #[test]
 fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
     for (config, states) in [(ONE, 251_047), (TWO, 177_651)] {
-        let ring_len = 1;
-        check(Config { ring_len, ..config }, states);
+        let dedup_len = 1;
+        check(
+            Config {
+                dedup_len,
+                ..config
+            },
+            states,
+        );
     }
 }
 
@@ -284,7 +290,7 @@ mod clients {
     /// An actor: its dedup window, and when it applied each request.
     #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
     struct Server {
-        ring: Ring,
+        dedup: DedupWindow,
         applied: BTreeMap<RequestId, u64>,
     }
 
@@ -360,10 +366,10 @@ mod clients {
                         span: id.map_or(0, |id| s.node.span(id, self.planted)),
                         again: false,
                     };
-                    if s.server.ring.judge(ids, self.planted) == Known::New {
-                        s.server.ring.pass(1 + s.now * PAUSE);
+                    if s.server.dedup.judge(ids, self.planted) == Known::New {
+                        s.server.dedup.pass(1 + s.now * PAUSE);
                         // There is room for one reply, so the next attempt evicts it.
-                        s.server.ring.remember(ids, b"reply", 1);
+                        s.server.dedup.remember(ids, b"reply", 1);
                         if let Some(at) = s.server.applied.insert(once, s.now) {
                             let after = s.now - at;
                             s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));

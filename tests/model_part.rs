@@ -31,12 +31,12 @@ use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
 
 /// Three members without faults.
-const CALM: Cfg = Cfg {
+const NO_FAULTS: Cfg = Cfg {
     calls: &[],
     overlap: true,
     fates: &[],
     watchers: 0,
-    rests: 0,
+    passivations: 0,
     kills: 0,
     lapses: 0,
     ticks: 0,
@@ -45,18 +45,18 @@ const CALM: Cfg = Cfg {
 
 const CASTS: Cfg = Cfg {
     calls: &[AddAndCast, AddAndCast],
-    ..CALM
+    ..NO_FAULTS
 };
 
 const HANDLER: Cfg = Cfg {
     calls: &[Add, Tell],
-    ..CALM
+    ..NO_FAULTS
 };
 
 const TIMER: Cfg = Cfg {
     calls: &[AddAndSetTimer],
     ticks: 2,
-    ..CALM
+    ..NO_FAULTS
 };
 
 const TIMERS: Cfg = Cfg {
@@ -67,14 +67,14 @@ const TIMERS: Cfg = Cfg {
 const WATCHED: Cfg = Cfg {
     calls: &[Add],
     watchers: 1,
-    ..CALM
+    ..NO_FAULTS
 };
 
 /// The first call creates an owner, the second one leaves a hint, and the third one uses the hint.
 const HINTED: Cfg = Cfg {
     calls: &[Add, Add, Add],
     overlap: false,
-    ..CALM
+    ..NO_FAULTS
 };
 
 /// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
@@ -136,15 +136,15 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
-        ..CALM
+        ..NO_FAULTS
     };
     holds(alive, &cases, 3_957);
 }
 
 #[test]
-fn casts_leave_in_order_beside_a_rest_a_kill_and_a_lapse_of_the_lease() {
+fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() {
     let cfg = Cfg {
-        rests: 1,
+        passivations: 1,
         kills: 1,
         lapses: 1,
         ..CASTS
@@ -182,7 +182,7 @@ fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
         fates: &[Crash],
         ..TIMER
     };
-    holds(crash, &[RINGS_TWICE, RINGS_AS_SUSPECT], 16_163);
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 16_163);
     let join = Cfg {
         fates: &[Join],
         ticks: 1,
@@ -192,23 +192,23 @@ fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
 }
 
 #[test]
-fn a_timer_wakes_a_server_that_rests_or_was_killed() {
+fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
     let cfg = Cfg {
-        rests: 1,
+        passivations: 1,
         kills: 1,
         ..TIMER
     };
-    holds(cfg, &[RINGS_TWICE, RINGS_AT_REST], 1_096);
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_096);
 }
 
 #[test]
 fn each_timer_of_a_server_and_each_round_changes_the_state_once() {
     let kill = Cfg {
-        rests: 1,
+        passivations: 1,
         kills: 1,
         ..TIMERS
     };
-    holds(kill, &[RINGS_TWICE, RINGS_AT_REST], 2_329);
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_329);
 }
 
 #[test]
@@ -218,14 +218,14 @@ fn the_round_after_a_failed_one_comes_also_after_a_crash() {
         ticks: 1,
         ..TIMERS
     };
-    holds(crash, &[RINGS_TWICE], 5_773);
+    holds(crash, &[FIRES_TWICE], 5_773);
 }
 
 #[test]
 fn a_watcher_hears_of_the_last_change_without_polling() {
     let two_changes = Cfg {
         calls: &[Add, Add],
-        rests: 1,
+        passivations: 1,
         ..WATCHED
     };
     holds(two_changes, &[TOLD_AFAR], 22_410);
@@ -254,7 +254,7 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
     holds(crash, &[HINT_RIGHT, HINT_GONE], 35_442);
     let moved = Cfg {
         calls: &[Add, Add, Add, Add],
-        rests: 1,
+        passivations: 1,
         ..HINTED
     };
     holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_056);
@@ -299,16 +299,16 @@ mod defects {
 
     #[test]
     fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
-        violates(RINGS, Defect::FailureEndsRounds, TIMERS);
+        violates(FIRES, Defect::FailureEndsRounds, TIMERS);
     }
 
     #[test]
-    fn a_watched_server_that_rests_changes_unnoticed() {
+    fn a_watched_actor_that_is_passivated_changes_unnoticed() {
         violates(
             TOLD,
-            Defect::WatchedRests,
+            Defect::WatchedPassivates,
             Cfg {
-                rests: 1,
+                passivations: 1,
                 ..WATCHED
             },
         );

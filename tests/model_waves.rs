@@ -28,7 +28,7 @@ struct Node {
     step: Option<Step>,
     /// The drain phase that it has last heard from each node.
     heard: Vec<u8>,
-    rings: bool,
+    fires_timers: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -44,7 +44,7 @@ enum Chain {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Action {
-    Ring(usize),
+    Fire(usize),
     /// The handler of the outstanding call runs on that node.
     Handle(usize),
     Quiet(usize),
@@ -62,7 +62,7 @@ impl Config {
             .drain
             .step(others.map(|it| node.heard[it]), self.planted);
         node.step = step.or(node.step);
-        node.rings &= step.is_none();
+        node.fires_timers &= step.is_none();
     }
 }
 
@@ -75,7 +75,7 @@ impl Model for Config {
             drain: DrainPhases::FIRST,
             step: None,
             heard: vec![0; self.nodes],
-            rings: true,
+            fires_timers: true,
         };
         vec![(vec![node; self.nodes], Chain::NotBegun)]
     }
@@ -83,7 +83,7 @@ impl Model for Config {
     fn actions(&self, (nodes, chain): &State, actions: &mut Vec<Action>) {
         for (me, node) in nodes.iter().enumerate() {
             match chain {
-                Chain::NotBegun if node.rings => actions.push(Action::Ring(me)),
+                Chain::NotBegun if node.fires_timers => actions.push(Action::Fire(me)),
                 Chain::Open { .. } => actions.push(Action::Handle(me)),
                 Chain::NotBegun | Chain::Ended => {}
             }
@@ -100,7 +100,7 @@ impl Model for Config {
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
         let (mut nodes, mut chain) = before.clone();
         match (action, chain) {
-            (Action::Ring(at), _) => {
+            (Action::Fire(at), _) => {
                 let left = self.chain;
                 chain = Chain::Open { at, left };
             }

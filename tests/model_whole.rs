@@ -18,7 +18,7 @@ const NOTHING: Budget = Budget {
     partitions: 0,
     forgets: 0,
     leaves: 0,
-    rests: 0,
+    passivations: 0,
     connects: &[],
 };
 
@@ -32,7 +32,7 @@ const THREE: Cfg = Cfg {
     heals: true,
     budget: NOTHING,
     ticks: 20,
-    heal_ticks: 14,
+    recovery_ticks: 14,
     partition_ticks: 6,
     planted: Planted::NONE,
 };
@@ -249,10 +249,10 @@ fn a_node_leaves() {
 }
 
 #[test]
-fn a_server_rests_between_two_requests_beside_a_crash() {
+fn an_actor_is_passivated_between_two_requests_beside_a_crash() {
     let budget = Budget {
         requests: 2,
-        rests: 1,
+        passivations: 1,
         crashes: 1,
         ..NOTHING
     };

@@ -102,7 +102,7 @@ fn run(command: &mut Command) -> Result<(), String> {
 /// A rolling upgrade of three nodes, and then a rollback, while clients call all of them.
 #[test]
 fn a_cluster_goes_from_one_release_to_the_next_and_back() {
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| {
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
         spec.program(&BEFORE).option("--connect", "a,b,c")
     });
     let players = load::players("player", 30);
@@ -137,7 +137,7 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
 
 #[test]
 fn nodes_of_two_releases_keep_backups_for_each_other() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     for (name, program) in [("a", BEFORE.as_path()), ("b", Path::new(PROGRAM))] {
         cluster.add_as(cluster.spec(name).program(program));
     }

@@ -318,7 +318,7 @@ async fn a_client_can_have_a_patience_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_server_rests_and_comes_back_with_its_state() {
+async fn an_actor_is_passivated_and_comes_back_with_its_state() {
     let config = Config {
         idle: Duration::from_millis(100),
         ..Config::new("test")
@@ -327,11 +327,11 @@ async fn a_server_rests_and_comes_back_with_its_state() {
     let node = builder.solo().start().await.expect("a node");
     let desk = node.server::<Desk>("one");
     assert_eq!(put(&desk, "a").await, Ok(1));
-    let is_awake = async || {
-        let awake = node.local::<Desk>().await;
-        !awake.expect("a list").is_empty()
+    let is_active = async || {
+        let active = node.local::<Desk>().await;
+        !active.expect("a list").is_empty()
     };
-    while is_awake().await {
+    while is_active().await {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(put(&desk, "b").await, Ok(2));
@@ -359,7 +359,7 @@ async fn a_server_gets_the_call_that_it_wanted_later_once() {
 }
 
 #[tokio::test]
-async fn a_timer_wakes_a_server_at_rest() {
+async fn a_timer_activates_a_passivated_actor() {
     let config = Config {
         idle: Duration::from_millis(100),
         ..Config::new("test")
@@ -369,11 +369,11 @@ async fn a_timer_wakes_a_server_at_rest() {
     let desk = node.server::<Desk>("one");
     let remind = desk.call(|to| Call::Remind(1_000, Then::Nothing, to));
     assert_eq!(remind.await, Ok(()));
-    let is_awake = async || !node.local::<Desk>().await.expect("a list").is_empty();
-    while is_awake().await {
+    let is_active = async || !node.local::<Desk>().await.expect("a list").is_empty();
+    while is_active().await {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    while !is_awake().await {
+    while !is_active().await {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     while notes(&desk).await != ["after 1000"] {

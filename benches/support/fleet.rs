@@ -237,7 +237,7 @@ impl Fleet {
     }
 
     /// How many players live on each node, and how many of them `keeper` keeps.
-    pub(crate) fn census(&mut self, keeper: &str) -> Res<Vec<(u64, u64)>> {
+    pub(crate) fn count_players(&mut self, keeper: &str) -> Res<Vec<(u64, u64)>> {
         let mut found = Vec::new();
         self.each(
             |_| format!("census {keeper}"),

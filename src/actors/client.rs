@@ -82,7 +82,7 @@ impl Shared {
         from: u64,
         selection: Selection,
     ) -> Result<Page, CallError> {
-        let turn = timeout(self.config.call_timeout, self.censuses.acquire()).await;
+        let turn = timeout(self.config.call_timeout, self.key_scans.acquire()).await;
         let _turn = turn.map_err(|_| CallError::Overloaded)?;
         let shard = self.shard_that_serves(shard)?;
         self.found(shard, shard.keys(kind, from, Box::new(selection)))
@@ -112,7 +112,7 @@ impl Shared {
             Answer::Leaving => CallError::Leaving,
             Answer::NotHosted => CallError::NotHosted,
             Answer::NotServing => self.not_serving(),
-            Answer::Condemned(request) => CallError::Crashed(self.crash_of(request)),
+            Answer::Quarantined(request) => CallError::Crashed(self.crash_of(request)),
             Answer::Unknown | Answer::Reply(_) | Answer::Elsewhere(_) => CallError::Lost,
         }
     }
@@ -125,8 +125,8 @@ impl Shared {
     /// The crash report for a quarantined poison message, if no other node is left to produce it.
     fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
         let kind = self.types.get(&key.kind()).map_or("actor", |it| it.name());
-        let condemned = request.condemned().unwrap_or_default();
-        condemned::report(&self.name, kind, key.name(), condemned)
+        let quarantined = request.quarantined().unwrap_or_default();
+        condemned::report(&self.name, kind, key.name(), quarantined)
     }
 
     fn not_serving(&self) -> CallError {

@@ -127,7 +127,7 @@ impl Driver {
     /// Does a small step of each background job: repair, listing and checkpoint.
     pub(super) fn work_in_background(&mut self) {
         if self.shard.next_deadline() == Deadline::Now {
-            self.step(Input::Heal);
+            self.step(Input::Repair);
             self.flush();
         }
         if let Some(listing) = self.listing.take() {
@@ -164,11 +164,11 @@ impl Driver {
         // waiting, so an answer that is correct now is linearizable for that client.
         self.lease = self.lease_in(self.shard.engine().view());
         let mut ticked = false;
-        let mut rest = items.drain(..);
-        while !rest.as_slice().is_empty() {
-            let near = rest.as_slice().iter().take(PREFETCHED);
+        let mut remainder = items.drain(..);
+        while !remainder.as_slice().is_empty() {
+            let near = remainder.as_slice().iter().take(PREFETCHED);
             self.shard.engine().prefetch(near.filter_map(key_of));
-            for item in rest.by_ref().take(PREFETCHED) {
+            for item in remainder.by_ref().take(PREFETCHED) {
                 // After a stall, several ticks may be queued. The round coalesces them into one.
                 if matches!(item, ToShard::Tick) && std::mem::replace(&mut ticked, true) {
                     continue;
@@ -176,7 +176,7 @@ impl Driver {
                 self.item(item);
             }
         }
-        drop(rest);
+        drop(remainder);
         self.round.items = items;
         if any {
             self.settle_actors();
@@ -282,9 +282,9 @@ impl Driver {
                     ver,
                 });
             }
-            ToShard::Rest(key) => {
+            ToShard::Passivate(key) => {
                 if let Some(gen_) = self.shard.engine().owns(&key) {
-                    self.rest(&key, gen_);
+                    self.try_passivate(&key, gen_);
                 }
             }
             ToShard::DropSurplus(port) => {
@@ -300,7 +300,7 @@ impl Driver {
             ToShard::LinkUp => self.step(Input::LinkUp),
             ToShard::Leased => self.step(Input::Leased),
             ToShard::Install { view, left } => self.install(view, left),
-            ToShard::Calm(epoch) => self.step(Input::Calm(epoch)),
+            ToShard::Synced(epoch) => self.step(Input::Synced(epoch)),
             ToShard::Checkpoint(job) => self.checkpoint = job.go_on(&mut self.shard),
             ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
@@ -319,10 +319,10 @@ impl Driver {
                 self.listing = Some(Listing::begin(self.shard.engine(), kind, port))
             }
             ToShard::Kill { key, port } => self.kill(&key, port),
-            ToShard::Dissolve { me, view } => {
+            ToShard::Reset { me, view } => {
                 self.servers.clear();
                 self.handle.residents.set_open(true);
-                self.step(Input::Dissolve { me, view });
+                self.step(Input::Reset { me, view });
             }
         }
     }
@@ -521,7 +521,7 @@ impl Driver {
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
             Effect::TurnOver(epoch) => {
                 if let Some(next) = shared.shards.get(shard + 1) {
-                    next.inbox.push(ToShard::Calm(epoch));
+                    next.inbox.push(ToShard::Synced(epoch));
                 }
             }
 
@@ -565,7 +565,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         waiting_max: (config.waiting_max / SHARDS).max(1),
         bytes_max: handle.load.bytes_max(),
         servers_max: (config.actors_max / SHARDS).max(1),
-        blank_ticks: REMEMBERED_MS / TICK_MS,
+        tombstone_ticks: REMEMBERED_MS / TICK_MS,
         patience_ticks: in_ticks(config.call_timeout),
         has_disk: shared.writer().is_some(),
         planted: shared.planted,

@@ -12,7 +12,7 @@ use crate::supervisor::Restart;
 use super::instance::Instance;
 use super::part::ShardHandle;
 use super::residents::Resident;
-use super::server::{AwakeServer, Hosting};
+use super::server::{ActiveServer, Hosting};
 use super::server_slot::ServerSlot;
 
 /// The minimum memory of an active actor and of its ractor actor, as `benches/memory.rs` measures them.
@@ -86,7 +86,7 @@ impl<G: GenServer> ServerType for Hosted<G> {
     }
 
     fn start(&self, start: Start) -> Arc<dyn Resident> {
-        let server = AwakeServer::new(Arc::clone(&self.hosting), start.data, start.ver);
+        let server = ActiveServer::new(Arc::clone(&self.hosting), start.data, start.ver);
         let supervisor = (!self.is_shared).then_some(start.supervisor);
         ServerSlot::start(start.instance, start.shard, server, supervisor)
     }

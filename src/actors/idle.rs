@@ -74,7 +74,7 @@ impl Idle {
     }
 
     /// Records that the actor of a due key is passivated, so that the key is not checked again.
-    pub(super) fn rests(&mut self, key: &Key) {
+    pub(super) fn passivated(&mut self, key: &Key) {
         self.ended.remove(key);
     }
 
@@ -106,7 +106,7 @@ impl Idle {
     }
 
     /// Advances the clock, and returns at most [`DUE_MAX`] due keys. The caller passes each one on to
-    /// [`watch`](Self::watch), [`retry`](Self::retry) or [`rests`](Self::rests).
+    /// [`watch`](Self::watch), [`retry`](Self::retry) or [`passivated`](Self::passivated).
     pub(super) fn turn(&mut self, now: Instant) -> Vec<Key> {
         let turns = now.duration_since(self.start).as_nanos() / self.step.as_nanos();
         self.now = Turn::try_from(turns).unwrap_or(Turn::MAX);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn who_could_not_go_to_rest_is_looked_at_again_soon() {
+    fn an_actor_that_could_not_be_passivated_is_due_again_soon() {
         let start = Instant::now();
         let mut idle = Idle::new(IDLE, start);
         due(&mut idle, start, 1_000);
@@ -227,7 +227,7 @@ mod tests {
             idle.ended(&key(1));
         }
         assert_eq!(due(&mut idle, start, 1_000), [key(1)]);
-        idle.rests(&key(1));
+        idle.passivated(&key(1));
         assert!(idle.ended.is_empty());
         idle.started(&key(1));
         assert_eq!(due(&mut idle, start, 5_000), [key(1)]);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_rests_nobody_is_due_but_there_may_be_too_many() {
+    fn without_an_idle_timeout_nothing_is_due_but_actors_can_be_evicted() {
         let start = Instant::now();
         let mut idle = Idle::new(Duration::ZERO, start);
         idle.started(&key(1));

@@ -301,7 +301,7 @@ impl MembersActor {
         }
         if s.complete == ALL && whole != ALL {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
-            self.shared.shards[0].inbox.push(ToShard::Calm(epoch));
+            self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
             self.step(
                 s,
@@ -379,7 +379,7 @@ impl MembersActor {
                     s.storage.end_incarnation();
                     let view = s.machine.view();
                     self.shared.set_members(view);
-                    self.shared.for_all_shards(|| ToShard::Dissolve {
+                    self.shared.for_all_shards(|| ToShard::Reset {
                         me: me.id.clone(),
                         view: view.clone(),
                     });

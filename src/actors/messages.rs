@@ -44,7 +44,7 @@ pub(crate) enum ToShard {
         selection: Box<Selection>,
     },
     /// An import has finished with an actor, which may now be passivated.
-    Rest(Key),
+    Passivate(Key),
     /// An actor has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
     /// An actor has answered a queued call out of order.
@@ -97,7 +97,7 @@ pub(crate) enum ToShard {
     },
     /// All shards of the node have completed the barrier of this epoch, so all copies are in place.
     /// The shards receive this one after the other.
-    Calm(Epoch),
+    Synced(Epoch),
     /// The disk thread requests the next records of a checkpoint.
     Checkpoint(Box<Job>),
     /// The next view is restored from the disks. These are the records that our disk has for the
@@ -127,7 +127,7 @@ pub(crate) enum ToShard {
     DropSurplus(oneshot::Sender<()>),
     /// This incarnation of the node has ended. The shard resets all its state, and continues as the
     /// new incarnation.
-    Dissolve { me: NodeId, view: View },
+    Reset { me: NodeId, view: View },
 }
 
 /// The reply sender of an operator's command.

@@ -154,10 +154,10 @@ impl Rebalancer {
         (self.own.is_available, self.own.busy, self.own.moves) =
             (is_available, busy, progress.moves);
         self.follow_request(now, progress);
-        let is_calm = self
+        let all_are_stable = self
             .all()
             .all(|it| it.is_stable && it.release == self.own.release);
-        if !self.is_available() || !(is_calm || self.request.is_some()) {
+        if !self.is_available() || !(all_are_stable || self.request.is_some()) {
             self.plan = None;
         } else if self
             .plan

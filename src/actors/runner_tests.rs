@@ -130,7 +130,7 @@ async fn start() -> (Arc<Runner>, ActorCell) {
 }
 
 /// Waits until the shard's ractor actor is idle.
-async fn rests(shard: &ShardHandle) {
+async fn until_idle(shard: &ShardHandle) {
     loop {
         while !shard.inbox.claim() {
             tokio::task::yield_now().await;
@@ -153,10 +153,10 @@ fn kill(shard: &ShardHandle) -> oneshot::Receiver<bool> {
 }
 
 #[tokio::test]
-async fn while_the_actor_rests_others_run_the_driver() {
+async fn while_the_ractor_actor_is_idle_others_run_the_driver() {
     let (runner, _actor) = start().await;
     let shard = &runner.shard;
-    rests(shard).await;
+    until_idle(shard).await;
     let mut here = kill(shard);
     runner.run_if_idle();
     assert_eq!(here.try_recv(), Ok(false));
@@ -173,7 +173,7 @@ async fn while_the_actor_rests_others_run_the_driver() {
 async fn a_panic_of_the_driver_ends_the_shard_and_nobody_waits() {
     let (runner, actor) = start().await;
     let shard = &runner.shard;
-    rests(shard).await;
+    until_idle(shard).await;
     shard.residents.insert(Fake::server(|| {}));
     let killed = kill(shard);
     runner.run_if_idle();

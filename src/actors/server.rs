@@ -48,7 +48,7 @@ pub(crate) struct Hosting<G> {
 }
 
 /// One active actor.
-pub(crate) struct AwakeServer<G: GenServer> {
+pub(crate) struct ActiveServer<G: GenServer> {
     hosting: Arc<Hosting<G>>,
     content: Content<G::State>,
 }
@@ -106,7 +106,7 @@ pub(crate) enum Health {
     Unfit,
 }
 
-impl<G: GenServer> Drop for AwakeServer<G> {
+impl<G: GenServer> Drop for ActiveServer<G> {
     fn drop(&mut self) {
         // An actor may be dropped under any lock, but the user's state may not, because its
         // destructor may block.
@@ -160,7 +160,7 @@ impl<G: GenServer> Hosting<G> {
     }
 }
 
-impl<G: GenServer> AwakeServer<G> {
+impl<G: GenServer> ActiveServer<G> {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
         let content = Content::Encoded(data, ver);
@@ -257,7 +257,7 @@ impl<G: GenServer> AwakeServer<G> {
                 }
                 None => Ok(Done::plain(Answer::NONE.outcome, Change::None)),
             },
-            None => Err(match request.condemned() {
+            None => Err(match request.quarantined() {
                 Some((nodes, asked)) => {
                     live.backup.skip_timer(request);
                     let crash = condemned::report(&this_node.name, G::NAME, name, (nodes, asked));
@@ -299,7 +299,7 @@ impl<G: GenServer> AwakeServer<G> {
             }
         };
         if data.is_some()
-            && let Some(request) = live.backup.next_ring(request)
+            && let Some(request) = live.backup.next_timer_request(request)
         {
             let key = instance.key.clone();
             casts.push(Cast { key, request });
@@ -327,8 +327,8 @@ impl<G: GenServer> AwakeServer<G> {
             return;
         }
         // User code redacts what the file must not contain.
-        let blank = async { self.hosting.blanked(backup.state(), call) };
-        let Some(Ok(Ok((state, call)))) = contained(None, pin!(blank)).now_or_never() else {
+        let redact = async { self.hosting.blanked(backup.state(), call) };
+        let Some(Ok(Ok((state, call)))) = contained(None, pin!(redact)).now_or_never() else {
             return;
         };
         let file = CrashFile {

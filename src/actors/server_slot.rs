@@ -36,7 +36,7 @@ use super::load::Queued;
 use super::messages::ToShard;
 use super::part::ShardHandle;
 use super::residents::{Busy, Resident};
-use super::server::{AwakeServer, Health, Served};
+use super::server::{ActiveServer, Health, Served};
 use super::turns::{Left, Turns};
 
 /// Fairness: how many queued calls of one actor a task runs before it yields to other tasks.
@@ -49,7 +49,7 @@ pub(super) struct ServerSlot<G: GenServer> {
     actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
-    turns: Turns<AwakeServer<G>, Request, Waiting>,
+    turns: Turns<ActiveServer<G>, Request, Waiting>,
 }
 
 /// A handler that is suspended at an `await`.
@@ -70,14 +70,14 @@ struct Caller {
 }
 
 /// A running handler. It owns the actor, and returns it at the end.
-type Running<G> = Pin<Box<dyn Future<Output = (AwakeServer<G>, Served)> + Send>>;
+type Running<G> = Pin<Box<dyn Future<Output = (ActiveServer<G>, Served)> + Send>>;
 
 impl<G: GenServer> ServerSlot<G> {
     /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
         shard: Arc<ShardHandle>,
-        server: AwakeServer<G>,
+        server: ActiveServer<G>,
         supervisor: Option<ActorCell>,
     ) -> Arc<dyn Resident> {
         let actor = supervisor.map(|supervisor| {
@@ -98,9 +98,9 @@ impl<G: GenServer> ServerSlot<G> {
     /// Runs the handler until it completes or first suspends.
     fn begin(
         self: &Arc<Self>,
-        mut server: AwakeServer<G>,
+        mut server: ActiveServer<G>,
         request: Request,
-    ) -> Result<(AwakeServer<G>, Served), Running<G>> {
+    ) -> Result<(ActiveServer<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
             let served = server.serve(&slot.instance, &slot.shard.this_node, &request);
@@ -219,7 +219,7 @@ impl<G: GenServer> ServerSlot<G> {
     /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
     /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
     /// inbox order, and another task may take the actor at once.
-    fn release(&self, server: AwakeServer<G>, health: Health) -> bool {
+    fn release(&self, server: ActiveServer<G>, health: Health) -> bool {
         if health == Health::Unfit {
             self.instance.set_unfit();
         }

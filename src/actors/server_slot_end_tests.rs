@@ -176,11 +176,11 @@ async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
 async fn a_timer_that_cannot_be_read_here_stays() {
     let bench = Bench::new(true).await;
     let snapshot = |call: &[u8; 1]| {
-        let (due, after, call, ring) = (5, 5, Blob::from(call), &Ring::default());
+        let (due, after, call, dedup) = (5, 5, Blob::from(call), &DedupWindow::default());
         let content = Content::Timed(Timer::new(due, after, call), Raw(&[7]));
         SnapshotRef {
             content,
-            ring,
+            dedup,
             named: &[],
             later: &Default::default(),
         }
@@ -193,7 +193,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             permits: Arc::new(Semaphore::new(0)),
             is_fixed: Arc::default(),
         }));
-        let mut server = AwakeServer::new(hosting, snapshot(written), 1);
+        let mut server = ActiveServer::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now, now);
             let served = server.serve(&instance, &bench.shard.this_node, &request);

@@ -29,7 +29,7 @@ use crate::gen_server::{self, BoxError, Context, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::part::requests;
-use crate::protocol::ring::Ring;
+use crate::protocol::ring::DedupWindow;
 use crate::protocol::snapshot::{Content, SnapshotRef, Timer, due};
 use crate::protocol::types::{
     ClusterId, Epoch, Key, KeyRef, Kind, Member, Millis, NodeId, NodeName, RequestId,

@@ -12,8 +12,8 @@ use crate::error::CallError;
 use crate::gen_server::ReplyTo;
 use crate::protocol::blob::Raw;
 use crate::protocol::part::requests;
+use crate::protocol::ring::DedupWindow;
 use crate::protocol::ring::REMEMBERED_MS;
-use crate::protocol::ring::Ring;
 use crate::protocol::snapshot::{self, Content, SnapshotRef, Timer};
 use crate::protocol::types::{Key, KeyRef, Kind, NodeName, RequestId};
 use crate::sync::{Mutex, lock};
@@ -86,7 +86,7 @@ fn this_node(calls: Arc<Silence>) -> ThisNode {
 #[tokio::test]
 async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-    let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(Arc::default());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
@@ -115,7 +115,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
 #[tokio::test]
 async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut server = AwakeServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(5), 0);
     let calls = Arc::new(Silence::default());
     let this_node = this_node(Arc::clone(&calls));
@@ -132,24 +132,24 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
 }
 
 #[tokio::test]
-async fn a_timer_rings_again_for_some_minutes_while_nobody_hears_of_the_other_server() {
+async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachable() {
     for (age, stays) in [(0, true), (REMEMBERED_MS + 1_000, false)] {
         let now = clock::now_ms();
         let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
         let (due, after) = (now - age, 0);
         let content = Content::Timed(Timer::new(due, after, call), Raw(&state));
-        let ring = &Ring::default();
+        let dedup = &DedupWindow::default();
         let backup = SnapshotRef {
             content,
-            ring,
+            dedup,
             named: &[],
             later: &Default::default(),
         }
         .encode()
         .expect("it is written");
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-        let mut server = AwakeServer::new(hosting, backup, 1);
+        let mut server = ActiveServer::new(hosting, backup, 1);
         let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(Arc::default());
         let served = server
@@ -183,7 +183,7 @@ fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
 }
 
 #[tokio::test]
-async fn timers_of_one_moment_ring_each_other_and_wait_for_no_tick() {
+async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
     let state = encoding::write_state(0, &0_usize).expect("it is written");
     let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| Timer {
@@ -192,12 +192,12 @@ async fn timers_of_one_moment_ring_each_other_and_wait_for_no_tick() {
     });
     let backup = SnapshotRef {
         content: Content::State(Raw(&state)),
-        ring: &Ring::default(),
+        dedup: &DedupWindow::default(),
         named: &timers.each_ref(),
         later: &Default::default(),
     };
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut server = AwakeServer::new(hosting, backup.encode().expect("it is written"), 0);
+    let mut server = ActiveServer::new(hosting, backup.encode().expect("it is written"), 0);
     let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(Arc::default());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());

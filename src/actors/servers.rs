@@ -285,8 +285,8 @@ impl Servers {
         }
         let due = self.idle.turn(now);
         self.shard.turn.store(self.idle.now(), Relaxed);
-        let awake_max = self.shared.config.awake_max / SHARDS;
-        let too_many = self.shard.residents.len().saturating_sub(awake_max);
+        let active_max = self.shared.config.awake_max / SHARDS;
+        let too_many = self.shard.residents.len().saturating_sub(active_max);
         let early = self.oldest(too_many);
         let due = due.into_iter().filter_map(|key| self.idler(key, false));
         due.chain(early).collect()
@@ -311,9 +311,9 @@ impl Servers {
     }
 
     /// Records whether the shard could passivate an actor. If not, the actor is retried later.
-    pub(super) fn looked_at(&mut self, Idler { key, early, .. }: Idler, rests: bool) {
-        if rests {
-            self.idle.rests(&key);
+    pub(super) fn looked_at(&mut self, Idler { key, early, .. }: Idler, is_passivated: bool) {
+        if is_passivated {
+            self.idle.passivated(&key);
         } else {
             self.idle.retry(key, early);
         }

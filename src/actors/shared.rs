@@ -17,7 +17,7 @@ use crate::net::{Net, Ties};
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::disks::{Ending, Standing};
-use crate::protocol::engine::CENSUSES_MAX;
+use crate::protocol::engine::SCANS_MAX;
 use crate::protocol::members::Msg;
 use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     pub(crate) failure: watch::Sender<Option<String>>,
     /// Limits concurrent key scans, since a shard refuses more than a few. Half of a shard's limit
     /// is left for the scans of clients that gave up.
-    pub(super) censuses: tokio::sync::Semaphore,
+    pub(super) key_scans: tokio::sync::Semaphore,
     /// Held while this node's actors are listed. Only one listing runs at a time, since it copies
     /// all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
@@ -130,7 +130,7 @@ impl Shared {
             leaves: watch::Sender::new(false),
             failure: watch::Sender::new(None),
             listing: tokio::sync::Mutex::new(()),
-            censuses: tokio::sync::Semaphore::new(CENSUSES_MAX / 2),
+            key_scans: tokio::sync::Semaphore::new(SCANS_MAX / 2),
             changes: Changes::default(),
             standings: watch::Sender::default(),
             ending: watch::Sender::default(),

@@ -97,9 +97,9 @@ impl Batch {
     pub(super) fn seal(&mut self, number: u64, at: u64) -> &[u8] {
         let mut start = 0;
         while start < self.bytes.len() {
-            let mut rest = &self.bytes[start..];
-            next(&mut rest).expect("a batch has only entries");
-            let end = self.bytes.len() - rest.len();
+            let mut remainder = &self.bytes[start..];
+            next(&mut remainder).expect("a batch has only entries");
+            let end = self.bytes.len() - remainder.len();
             let check = check(&self.bytes[start..end], number, at + start as u64);
             start = end + CHECK.len();
             self.bytes[end..start].copy_from_slice(&check);
@@ -161,11 +161,11 @@ pub(super) fn read(mut bytes: &[u8], mut take: impl FnMut(&Entry<'_>) -> Option<
 pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&Entry<'_>)) {
     let (mut start, mut budget) = (0, SEARCH_FACTOR * bytes.len());
     while start < bytes.len() {
-        let mut rest = &bytes[start..];
-        let entry = next(&mut rest);
-        let end = bytes.len() - rest.len();
+        let mut remainder = &bytes[start..];
+        let entry = next(&mut remainder);
+        let end = bytes.len() - remainder.len();
         if let (Some(entry), Some(found @ [REMOVAL, .., 0])) =
-            (entry, rest.first_chunk::<{ CHECK.len() }>())
+            (entry, remainder.first_chunk::<{ CHECK.len() }>())
             && end - start <= budget
         {
             if *found == check(&bytes[start..end], number, at + start as u64) {

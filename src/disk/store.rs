@@ -150,7 +150,7 @@ impl Store {
         if self.has_its_files()? {
             return Ok(false);
         }
-        self.set_rest_aside()?;
+        self.set_remainder_aside()?;
         self.refusal.renew();
         self.lose();
         Ok(true)

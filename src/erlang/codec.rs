@@ -61,8 +61,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
+        let (taken, remainder) = self.0.split_at_checked(count)?;
+        self.0 = remainder;
         Some(taken)
     }
 

@@ -86,8 +86,8 @@ fn secret_in(file: &[u8]) -> Option<&[u8]> {
         .iter()
         .take_while(|it| matches!(it, b' '..=b'~'))
         .count();
-    let (secret, rest) = file.split_at(length);
-    let is_whole = rest.iter().all(|byte| b"\r\n ".contains(byte));
+    let (secret, tail) = file.split_at(length);
+    let is_whole = tail.iter().all(|byte| b"\r\n ".contains(byte));
     (is_whole && (1..=CHARS_MAX).contains(&length)).then_some(secret)
 }
 

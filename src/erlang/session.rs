@@ -297,7 +297,7 @@ fn unwrapped(
 
 /// Builds the exit reason of the process of `erpc:call`.
 fn erpc_result(reference: Term, result: Result<Term, Failed>) -> Term {
-    let (class, rest) = match result {
+    let (class, tail) = match result {
         Ok(value) => ("return", vec![value]),
         Err(Failed::Undefined(stack)) => ("error", vec![Term::atom("undef"), stack]),
         // The same error as if the caller's own timeout had expired.
@@ -307,7 +307,7 @@ fn erpc_result(reference: Term, result: Result<Term, Failed>) -> Term {
         ),
         Err(Failed::With(exception)) => ("exit", vec![exception.into_reason()]),
     };
-    Term::tuple([reference, Term::atom(class)].into_iter().chain(rest))
+    Term::tuple([reference, Term::atom(class)].into_iter().chain(tail))
 }
 
 fn too_large() -> Exception {

@@ -198,10 +198,10 @@ impl Cookie {
         context: &[u8],
         signed: &'a [u8],
     ) -> Option<&'a [u8]> {
-        let (count, rest) = signed.split_last()?;
+        let (count, remainder) = signed.split_last()?;
         let count = usize::from(*count);
-        let length = rest.len().checked_sub(count * HASH_BYTES)?;
-        let (body, hashes) = rest.split_at(length);
+        let length = remainder.len().checked_sub(count * HASH_BYTES)?;
+        let (body, hashes) = remainder.split_at(length);
         if count > SECRETS_MAX {
             return None;
         }
@@ -255,9 +255,11 @@ fn utf16(file: &[u8]) -> Option<String> {
         [0xfe, 0xff] => u16::from_be_bytes,
         _ => return None,
     };
-    let (pairs, rest) = text.as_chunks();
+    let (pairs, remainder) = text.as_chunks();
     let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+    String::from_utf16(&units)
+        .ok()
+        .filter(|_| remainder.is_empty())
 }
 
 /// Strips an editor's byte-order mark and Ctrl-Z from a line.

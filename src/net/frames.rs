@@ -100,9 +100,10 @@ impl<'a> Frame<'a> {
 
     /// Parses and removes the first frame of a record. None if the record is malformed.
     pub(super) fn read(record: &mut &'a [u8]) -> Option<Self> {
-        let (&[lane, form, high, low], rest) = record.split_first_chunk()?;
-        let (body, rest) = rest.split_at_checked(u16::from_be_bytes([high, low]).into())?;
-        *record = rest;
+        let (&[lane, form, high, low], remainder) = record.split_first_chunk()?;
+        let (body, remainder) =
+            remainder.split_at_checked(u16::from_be_bytes([high, low]).into())?;
+        *record = remainder;
         Some(Self {
             lane: lane.into(),
             form: Form::from_bits(form)?,
@@ -134,11 +135,11 @@ mod tests {
         assert_eq!(frames.len(), 10);
         let mut record = Vec::new();
         frames.iter().for_each(|frame| frame.write(&mut record));
-        let mut rest = &record[..];
+        let mut remainder = &record[..];
         for frame in frames {
-            assert_eq!(Frame::read(&mut rest), Some(frame));
+            assert_eq!(Frame::read(&mut remainder), Some(frame));
         }
-        assert!(rest.is_empty());
+        assert!(remainder.is_empty());
     }
 
     #[test]
@@ -152,13 +153,13 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_are_read_to_their_end_or_refused(bytes in prop::collection::vec(0_u8..20, 0..100)) {
-            let mut rest = &bytes[..];
-            while !rest.is_empty() {
-                let before = rest.len();
-                if Frame::read(&mut rest).is_none() {
+            let mut remainder = &bytes[..];
+            while !remainder.is_empty() {
+                let before = remainder.len();
+                if Frame::read(&mut remainder).is_none() {
                     break;
                 }
-                prop_assert!(rest.len() < before);
+                prop_assert!(remainder.len() < before);
             }
         }
     }

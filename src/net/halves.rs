@@ -64,10 +64,10 @@ impl ReadHalf {
     /// The record fails authentication.
     pub(super) fn next(&mut self) -> io::Result<Option<&[u8]>> {
         let unopened = &self.sealed[self.unopened.clone()];
-        let Some((head, rest)) = unopened.split_first_chunk() else {
+        let Some((head, remainder)) = unopened.split_first_chunk() else {
             return Ok(None);
         };
-        let Some(sealed) = rest.get(..usize::from(u16::from_be_bytes(*head))) else {
+        let Some(sealed) = remainder.get(..usize::from(u16::from_be_bytes(*head))) else {
             return Ok(None);
         };
         self.unopened.start += HEAD_BYTES + sealed.len();

@@ -323,9 +323,9 @@ fn say<T: Serialize>(message: &T) -> Result<Vec<u8>, Ended> {
 /// after the release prefix.
 fn understand(said: &[u8]) -> Result<&[u8], Ended> {
     let read = Release::read(said);
-    let (theirs, rest) = read.ok_or(Ended::NotANode("it does not name its release"))?;
+    let (theirs, remainder) = read.ok_or(Ended::NotANode("it does not name its release"))?;
     Release::ours().agree(&theirs)?;
-    Ok(rest)
+    Ok(remainder)
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Ended> {

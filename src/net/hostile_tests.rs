@@ -58,8 +58,10 @@ async fn until(net: &Net, what: &str, reached: impl Fn(&Counters) -> bool) {
 
 /// Reads until the other side closes the connection. Returns false if it does not close it in time.
 pub(super) async fn is_closed(stream: &mut TcpStream) -> bool {
-    let mut rest = Vec::new();
-    timeout(LIMIT, stream.read_to_end(&mut rest)).await.is_ok()
+    let mut remainder = Vec::new();
+    timeout(LIMIT, stream.read_to_end(&mut remainder))
+        .await
+        .is_ok()
 }
 
 /// Connects, and encrypts the connection.

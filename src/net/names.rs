@@ -28,16 +28,16 @@ impl PeerSpec {
     /// # Errors
     /// What is wrong, for [`crate::StartError::Name`] and the like.
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
-        let (name, rest) = match text.split_once('@') {
-            Some((name, rest)) => (name, Some(rest)),
+        let (name, remainder) = match text.split_once('@') {
+            Some((name, remainder)) => (name, Some(remainder)),
             None => (text, None),
         };
         if name.is_empty() || name.len() > NAME_MAX || !name.bytes().all(is_name_byte) {
             return Err("a name is 1 to 64 letters, digits, '_', '-' or '.', then perhaps '@HOST'");
         }
-        let (host, port) = match rest {
-            Some(rest) => {
-                let (host, port) = parse_host(rest)?;
+        let (host, port) = match remainder {
+            Some(remainder) => {
+                let (host, port) = parse_host(remainder)?;
                 (Some(host), port)
             }
             None => (None, None),
@@ -74,8 +74,8 @@ impl PeerSpec {
             // label, or the other way round.
             Some(ours) => {
                 let begins = |long: &str, short: &str| {
-                    let (begin, rest) = long.split_at_checked(short.len()).unwrap_or_default();
-                    begin.eq_ignore_ascii_case(short) && rest.starts_with('.')
+                    let (begin, remainder) = long.split_at_checked(short.len()).unwrap_or_default();
+                    begin.eq_ignore_ascii_case(short) && remainder.starts_with('.')
                 };
                 ours.eq_ignore_ascii_case(host)
                     || is_loopback(ours)
@@ -137,13 +137,15 @@ pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static s
     const BAD_HOST: &str =
         "a host is a name, an IPv4 address, or an IPv6 address in brackets, then perhaps ':PORT'";
     let (host, port) = match text.strip_prefix('[') {
-        Some(rest) => {
-            let (host, rest) = rest.split_once(']').ok_or(BAD_HOST)?;
+        Some(remainder) => {
+            let (host, remainder) = remainder.split_once(']').ok_or(BAD_HOST)?;
             host.parse::<Ipv6Addr>().map_err(|_| BAD_HOST)?;
             (
                 host,
-                rest.strip_prefix(':')
-                    .map_or_else(|| rest.is_empty().then_some(None), |port| Some(Some(port))),
+                remainder.strip_prefix(':').map_or_else(
+                    || remainder.is_empty().then_some(None),
+                    |port| Some(Some(port)),
+                ),
             )
         }
         None => match text.split_once(':') {

@@ -125,8 +125,8 @@ pub(super) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) ->
     let _ = io.shutdown().await;
     // If we closed the connection with unread bytes, the client would lose the alert. The caller
     // sets the timeout.
-    let mut rest = io.take(TLS_HELLO_MAX);
-    let _ = tokio::io::copy(&mut rest, &mut tokio::io::sink()).await;
+    let mut remainder = io.take(TLS_HELLO_MAX);
+    let _ = tokio::io::copy(&mut remainder, &mut tokio::io::sink()).await;
     Ended::Tls
 }
 

@@ -65,8 +65,8 @@ mod tests {
 
     /// Reads these bytes as an acceptor would.
     async fn opened(bytes: &[u8]) -> Result<NodeId, Ended> {
-        let (length, mut rest) = bytes.split_first_chunk().unwrap();
-        receive(&mut rest, *length, &Cookie::of(b"secret")).await
+        let (length, mut remainder) = bytes.split_first_chunk().unwrap();
+        receive(&mut remainder, *length, &Cookie::of(b"secret")).await
     }
 
     #[tokio::test]

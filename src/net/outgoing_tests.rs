@@ -115,11 +115,11 @@ async fn frames_of_many_senders_stay_whole() {
     let mut last = [0; 4];
     for _ in 0..4 * FRAMES {
         let (lane, body) = theirs.next(&out).await;
-        let (number, rest) = body.split_first_chunk().unwrap();
+        let (number, payload) = body.split_first_chunk().unwrap();
         let n = usize::from_be_bytes(*number);
-        assert!(rest.iter().all(|byte| usize::from(*byte) == lane));
+        assert!(payload.iter().all(|byte| usize::from(*byte) == lane));
         assert!(!std::mem::replace(&mut seen[lane][n], true));
-        if rest.len() < 300 {
+        if payload.len() < 300 {
             assert!(n >= last[lane], "small frames keep their order");
             last[lane] = n;
         }

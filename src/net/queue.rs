@@ -168,16 +168,16 @@ impl Queue {
         let Some(large) = frames.front_mut() else {
             return;
         };
-        let rest = &large.body[large.sent..];
-        let length = rest.len().min(room).min(*credit);
-        if length < rest.len().min(PIECE_MIN) {
+        let remainder = &large.body[large.sent..];
+        let length = remainder.len().min(room).min(*credit);
+        if length < remainder.len().min(PIECE_MIN) {
             return;
         }
-        let form = match length == rest.len() {
+        let form = match length == remainder.len() {
             true => Form::Last(large.ties),
             false => Form::Piece,
         };
-        let body = &rest[..length];
+        let body = &remainder[..length];
         let lane = self.turn;
         Frame { lane, form, body }.write(record);
         large.sent += length;
@@ -198,10 +198,10 @@ mod tests {
         let mut record = Vec::new();
         queue.take(&mut record);
         assert!(record.len() <= PLAIN_MAX);
-        let mut rest = &record[..];
+        let mut remainder = &record[..];
         let mut frames = Vec::new();
-        while !rest.is_empty() {
-            let Frame { lane, form, body } = Frame::read(&mut rest).expect("a frame");
+        while !remainder.is_empty() {
+            let Frame { lane, form, body } = Frame::read(&mut remainder).expect("a frame");
             frames.push((lane, form, body.to_vec()));
         }
         frames

@@ -562,8 +562,8 @@ mod tests {
             let (opened, now) = open(mode);
             let error = opened.unwrap_err().to_string();
             assert_eq!(now, mode, "it is as it was");
-            let (_, rest) = error.split_once("--data ").unwrap();
-            let advised = rest.split(',').next().unwrap();
+            let (_, remainder) = error.split_once("--data ").unwrap();
+            let advised = remainder.split(',').next().unwrap();
             assert!(Registry::open_at(advised.into()).is_ok(), "{error}");
             fs::remove_dir(advised).unwrap();
         };

@@ -112,7 +112,7 @@ impl Node {
                 // would fill this node's memory.
                 self.shared.shards[shard_of(key)]
                     .inbox
-                    .push(ToShard::Rest(key.to_key()));
+                    .push(ToShard::Passivate(key.to_key()));
                 if existed {
                     Imported::Existed
                 } else {

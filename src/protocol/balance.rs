@@ -130,8 +130,8 @@ impl Callers {
 impl From<Callers> for u64 {
     fn from(it: Callers) -> Self {
         let strict = it.strict_score << 1 | u8::from(it.has_dissent);
-        let rest = u32::from(it.calls) << 16 | u32::from(strict) << 8 | u32::from(it.score);
-        u64::from(it.leader.0) << 32 | u64::from(rest)
+        let low_bits = u32::from(it.calls) << 16 | u32::from(strict) << 8 | u32::from(it.score);
+        u64::from(it.leader.0) << 32 | u64::from(low_bits)
     }
 }
 

@@ -38,7 +38,7 @@ defects! {
     /// names.
     AnyFrame,
     /// Key recovery decides after the first member's answer, without waiting for all.
-    PartialInquiry,
+    PartialKeyRecovery,
     /// A view change passes on only the records whose owner left the view, not those whose grant
     /// was never confirmed.
     OnlyDeadOwnersPushed,
@@ -72,20 +72,20 @@ defects! {
     /// The owner counts the grant as the acknowledgement of the home's copy.
     GrantIsAck,
     /// A node that passivates an actor drops its own copy before the other copies are acknowledged.
-    RestWithoutAcks,
+    PassivateWithoutAcks,
     /// The record of a passivated actor keeps the version of the owner's last put, instead of the
     /// next version.
-    RestSameVersion,
+    PassivateSameVersion,
     /// A node accepts a grant for a claim that it sent before it passivated the actor.
-    GrantBeforeRest,
+    GrantBeforePassivation,
     /// A tombstone is dropped when the first barrier is complete, while other nodes may have older
     /// copies.
-    BlankDroppedEarly,
+    TombstoneDroppedEarly,
     /// The record of a passivated actor counts as correctly placed although members have joined.
     RestedKept,
     /// A tombstone is dropped at the first opportunity, while clients may still retry their
     /// requests.
-    BlankForgotten,
+    TombstoneForgotten,
     /// A forwarding node claims to have received the replies to all its earlier requests, even if
     /// it has not.
     UnheardForgotten,
@@ -99,9 +99,9 @@ defects! {
     /// Placement ignores which nodes share a machine.
     MachinesIgnored,
     /// A possible poison message goes to the next node before all copies are back in place.
-    SuspectAtOnce,
+    PoisonRetriedAtOnce,
     /// A poison message is never quarantined, however many nodes have died with it.
-    SuspectForever,
+    PoisonRetriedForever,
     /// A handler's casts are sent before the keepers have the state that it wrote.
     CastBeforeBackup,
     /// The backup with the changes of a fired timer still contains the timer.
@@ -111,7 +111,7 @@ defects! {
     /// A home answers a key scan before its barrier is complete.
     ListBeforeBarrier,
     /// An actor is passivated although a node watches for its next change.
-    WatchedRests,
+    WatchedPassivates,
     /// A request follows a hint to a node that is no longer an active member.
     HintUnchecked,
     /// A request goes to the new owner while earlier ones are in flight to the former owner.
@@ -208,7 +208,7 @@ defects! {
     /// A view counts as being on all disks when it is on one.
     BaseWithoutRound,
     /// A tombstone is dropped while a disk may have an older copy.
-    BlankBeforeDisks,
+    TombstoneBeforeDisks,
     /// A durable reply waits only for the disk of the client's node.
     DurableOnOne,
     /// After a cold start, a cluster serves before the disks have recorded the new view.

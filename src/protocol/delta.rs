@@ -90,17 +90,17 @@ fn common(old: &[u8], new: &[u8]) -> (usize, usize) {
     let blocks = old.chunks(BLOCK).zip(new.chunks(BLOCK));
     let same = blocks.take_while(|(old, new)| old == new).count();
     let start = (same * BLOCK).min(old.len()).min(new.len());
-    let rest = old[start..].iter().zip(&new[start..]);
-    let start = start + rest.take_while(|(old, new)| old == new).count();
+    let tail = old[start..].iter().zip(&new[start..]);
+    let start = start + tail.take_while(|(old, new)| old == new).count();
     let (old, new) = (&old[start..], &new[start..]);
     let blocks = old.rchunks(BLOCK).zip(new.rchunks(BLOCK));
     let same = blocks.take_while(|(old, new)| old == new).count();
     let end = (same * BLOCK).min(old.len()).min(new.len());
     let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
-    let rest = old.iter().rev().zip(new.iter().rev());
+    let tail = old.iter().rev().zip(new.iter().rev());
     (
         start,
-        end + rest.take_while(|(old, new)| old == new).count(),
+        end + tail.take_while(|(old, new)| old == new).count(),
     )
 }
 

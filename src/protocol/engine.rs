@@ -65,7 +65,7 @@ mod timers;
 mod wanted;
 
 pub use books::Origin;
-pub(crate) use census::CENSUSES_MAX;
+pub(crate) use census::SCANS_MAX;
 pub use effect::{Effect, Effects, Progress};
 pub use intake::key_max;
 pub use machine::Engine;

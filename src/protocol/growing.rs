@@ -60,7 +60,7 @@ pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
 pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut reader = Reader::new(bytes);
     let own = reader.with_length().ok()?;
-    *bytes = reader.rest();
+    *bytes = reader.remaining();
     Some(own)
 }
 
@@ -69,7 +69,7 @@ pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
     let mut reader = Reader::new(bytes);
     let number = reader.number().ok()?;
-    *bytes = reader.rest();
+    *bytes = reader.remaining();
     Some(number)
 }
 
@@ -231,9 +231,9 @@ mod tests {
                 });
                 assert_eq!(text, Ok(()));
                 bytes.push(9);
-                let mut rest = &bytes[1..];
-                assert_eq!(next(&mut rest), Some(&*vec![1; len]));
-                assert_eq!(rest, [9]);
+                let mut remaining = &bytes[1..];
+                assert_eq!(next(&mut remaining), Some(&*vec![1; len]));
+                assert_eq!(remaining, [9]);
             }
         }
         assert_eq!(next(&mut &[3, 1, 1][..]), None);

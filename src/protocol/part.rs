@@ -56,7 +56,7 @@ use super::view::View;
 use casts::{Casts, Unbacked};
 use early::Early;
 use out::Out;
-use ringer::Ringer;
+use ringer::TimerDispatcher;
 use stateless::Stateless;
 use watchers::Watchers;
 
@@ -79,7 +79,7 @@ pub struct Shard {
     early: Early,
     casts: Casts,
     watchers: Watchers,
-    ringer: Ringer,
+    timers: TimerDispatcher,
     stateless: Stateless,
     /// The epoch in which it is this shard's turn to send its possible poison messages.
     turn: Option<Epoch>,
@@ -98,7 +98,7 @@ impl Shard {
             early: Early::default(),
             casts: Casts::default(),
             watchers: Watchers::default(),
-            ringer: Ringer::default(),
+            timers: TimerDispatcher::default(),
             stateless: Stateless::default(),
             turn: None,
             told: Vec::new(),
@@ -173,7 +173,7 @@ impl Shard {
                 self.step(leased, engine::Input::Exited { key, gen_, again });
             }
             Input::Restart { key, gen_ } => self.step(leased, engine::Input::Restart { key, gen_ }),
-            Input::Rest { key, gen_, words } => self.rest(leased, key, gen_, words),
+            Input::Passivate { key, gen_, words } => self.passivate(leased, key, gen_, words),
             Input::Move { key, gen_, to } => {
                 self.step(leased, engine::Input::Move { key, gen_, to })
             }
@@ -193,10 +193,10 @@ impl Shard {
             Input::Install { view, left } => self.install(lease, view, left),
             Input::Restore(recovered) => self.recovered = Some(recovered),
             Input::Purged(epoch) => self.engine.record_purged(epoch),
-            Input::Dissolve { me, view } => self.dissolve(me, view),
-            Input::Calm(epoch) => {
+            Input::Reset { me, view } => self.reset(me, view),
+            Input::Synced(epoch) => {
                 self.turn = Some(epoch);
-                self.step(leased, engine::Input::Calm(epoch));
+                self.step(leased, engine::Input::Synced(epoch));
             }
             Input::Leased => {
                 self.step(leased, engine::Input::Leased);
@@ -204,10 +204,10 @@ impl Shard {
             }
             Input::Refuse => self.step(leased, engine::Input::Refuse),
             Input::Quiesce => self.step(leased, engine::Input::Quiesce),
-            Input::Mute => self.ringer.mute(),
+            Input::Mute => self.timers.mute(),
 
             Input::Tick { now_ms } => self.tick(leased, now_ms),
-            Input::Heal => self.step(leased, engine::Input::Heal),
+            Input::Repair => self.step(leased, engine::Input::Repair),
         }
         self.follow_up();
     }
@@ -263,7 +263,7 @@ impl Shard {
 
     /// When the shard needs its next input, even if nothing happens.
     pub fn next_deadline(&self) -> Deadline {
-        match self.engine.is_healing() && self.out.exchange.has_room_to_heal() {
+        match self.engine.is_repairing() && self.out.exchange.has_room_for_repair() {
             true => Deadline::Now,
             false => Deadline::Tick,
         }
@@ -293,9 +293,9 @@ impl Shard {
     /// Whether watchers or casts keep an actor active. After passivation it may change on another
     /// node, which knows of neither. Only a move proceeds despite watchers, and notifies them to
     /// ask again.
-    pub fn keeps_awake(&self, key: &Key) -> bool {
+    pub fn keeps_active(&self, key: &Key) -> bool {
         let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);
-        is_watched && !self.settings.planted.has(Defect::WatchedRests) || self.casts.has(key)
+        is_watched && !self.settings.planted.has(Defect::WatchedPassivates) || self.casts.has(key)
     }
 
     /// The engine, for reading what this node owns and keeps.
@@ -359,8 +359,8 @@ impl Shard {
         }
     }
 
-    fn rest(&mut self, leased: bool, key: Key, gen_: Epoch, words: Option<LastWords>) {
-        if self.keeps_awake(&key) {
+    fn passivate(&mut self, leased: bool, key: Key, gen_: Epoch, words: Option<LastWords>) {
+        if self.keeps_active(&key) {
             return;
         }
         let is_moving = self.engine.is_moving(&key);
@@ -368,7 +368,7 @@ impl Shard {
         if words.is_none_or(|words| self.engine.remember((&key, gen_), words.ver, words.data)) {
             self.step(
                 leased,
-                engine::Input::Rest {
+                engine::Input::Passivate {
                     key: key.clone(),
                     gen_,
                 },
@@ -402,17 +402,17 @@ impl Shard {
     }
 
     /// Resets the shard for a new incarnation, and fails all pending requests of the old one.
-    fn dissolve(&mut self, me: NodeId, view: View) {
+    fn reset(&mut self, me: NodeId, view: View) {
         let mut over = std::mem::replace(self, Self::new(me, view, self.settings));
         self.out.effects = std::iter::from_fn(|| over.next_effect()).collect();
         over.casts.abandon(&mut self.out.effects);
-        for (token, maybe) in over.engine.dissolve() {
+        for (token, maybe) in over.engine.into_pending_tokens() {
             let answer = if maybe {
                 Answer::Unknown
             } else {
                 Answer::NotServing
             };
-            if !over.ringer.answered(token) {
+            if !over.timers.answered(token) {
                 self.out.effects.push_back(Effect::Answer { token, answer });
             }
         }
@@ -423,7 +423,7 @@ impl Shard {
         self.out.exchange.tick(&mut self.out.effects);
         self.out.hints.tick();
         self.watchers.tick();
-        for (token, key) in self.ringer.take_overdue(self.settings.patience_ticks) {
+        for (token, key) in self.timers.take_overdue(self.settings.patience_ticks) {
             self.step(leased, engine::Input::Cancel { key, token });
         }
         self.step(leased, engine::Input::Tick);
@@ -432,7 +432,8 @@ impl Shard {
                 .effects
                 .push_back(Effect::Renew(self.engine.epoch()));
         }
-        self.ringer.ring(now_ms, &mut self.engine, &mut self.out);
+        self.timers
+            .fire_due(now_ms, &mut self.engine, &mut self.out);
         self.release(leased);
         self.stateless.tick(&self.engine, &mut self.out.effects);
     }
@@ -446,7 +447,10 @@ impl Shard {
     #[inline]
     fn follow_up(&mut self) {
         self.interpret_all();
-        if let Some(epoch) = self.turn.take_if(|_| !self.engine.has_suspects()) {
+        if let Some(epoch) = self
+            .turn
+            .take_if(|_| !self.engine.has_requests_on_probation())
+        {
             self.out.effects.push_back(Effect::TurnOver(epoch));
         }
     }
@@ -467,7 +471,7 @@ impl Shard {
             Of::Copy { to, key, awaited } => {
                 return self.out.exchange.outbox(&to).copy(&key, awaited);
             }
-            Of::Answer { token, .. } if self.ringer.answered(token) => return,
+            Of::Answer { token, .. } if self.timers.answered(token) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },
             Of::Found { token, found } => Effect::Found { token, found },
             Of::Listed { token, page } => Effect::Listed { token, page },

@@ -457,8 +457,8 @@ mod tests {
                 let keepers = placement.keepers(&key, owner, backups);
                 std::iter::once(*owner).chain(keepers).collect::<Vec<_>>()
             });
-            let at_rest: Vec<&NodeId> = placement.top(&key, backups).collect();
-            for copies in owners.chain([at_rest]) {
+            let passivated: Vec<&NodeId> = placement.top(&key, backups).collect();
+            for copies in owners.chain([passivated]) {
                 prop_assert!(copies.len() > backups || copies.len() == all.len());
                 prop_assert!(copies.len() <= backups + 2);
                 let sites = sites(&placement, &copies);
@@ -498,10 +498,10 @@ mod tests {
         fn a_loss_does_not_reorder_the_others(nodes in 2..9_usize, lost in 0..8_usize, name in "[a-z]{1,8}") {
             let (whole, key) = (placement(0..nodes, 1), Key::new(Kind(7), name));
             let lost = NodeId::new(format!("n{}@host", lost % nodes), 1);
-            let mut rest = whole.clone();
-            rest.active.retain(|place| place.id != lost);
+            let mut survivors = whole.clone();
+            survivors.active.retain(|place| place.id != lost);
             let ranked: Vec<&NodeId> = whole.ranked(&key).filter(|id| **id != lost).collect();
-            prop_assert_eq!(rest.ranked(&key).collect::<Vec<_>>(), ranked);
+            prop_assert_eq!(survivors.ranked(&key).collect::<Vec<_>>(), ranked);
         }
     }
 

@@ -63,7 +63,7 @@ pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
 
 /// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and
 /// as many for nodes that forwarded a request.
-pub const RING_LEN: usize = 32;
+pub const DEDUP_WINDOW_LEN: usize = 32;
 
 /// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
 /// from an unlisted node counts as possibly executed.
@@ -71,18 +71,18 @@ const FORGOTTEN_MAX: usize = 64;
 
 /// How many bytes of short replies are kept. The limit exists because the window is backed up with
 /// every write.
-pub const RING_BYTES_MAX: usize = 256 * 1024;
+pub const DEDUP_BYTES_MAX: usize = 256 * 1024;
 
 /// The greatest length of a short reply. Of the longer ones only the latest is kept, and they evict
 /// no short one.
-const SHORT_REPLY_MAX: usize = RING_BYTES_MAX / 4;
+const SHORT_REPLY_MAX: usize = DEDUP_BYTES_MAX / 4;
 
 /// Whether a reply of this length counts as long.
 pub(crate) fn is_long(reply: usize) -> bool {
     reply > SHORT_REPLY_MAX
 }
 
-/// The replies to the last [`RING_LEN`] requests of each sort (with and without a client id), and
+/// The replies to the last [`DEDUP_WINDOW_LEN`] requests of each sort (with and without a client id), and
 /// the client ids before them. An empty window is serialized as two bytes.
 ///
 /// The entries are stored in serialized form, since every write serializes them. An entry consists
@@ -90,7 +90,7 @@ pub(crate) fn is_long(reply: usize) -> bool {
 /// the length of the reply, and the reply.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(try_from = "Written")]
-pub struct Ring {
+pub struct DedupWindow {
     /// Oldest first.
     entries: Vec<u8>,
     /// None if no reply was evicted that may still be asked for. This must be the last field: it is
@@ -132,13 +132,13 @@ const FORWARDED: u16 = u16::MAX - 1;
 
 const _: () = assert!(SPAN_MAX < FORWARDED);
 
-/// The serialized form of a [`Ring`], not validated yet. It is a tuple and never gains a field, so
+/// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a field, so
 /// it needs no length prefix, which would have to be moved into place with each write. Later
 /// releases add their data as fields of the snapshot.
 #[derive(Deserialize)]
 struct Written(Blob, Option<Box<Past>>);
 
-/// Skips a serialized [`Ring`] at the front of `bytes`, without copying. None if it is truncated.
+/// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is truncated.
 #[inline]
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     growing::next(bytes)?;
@@ -151,7 +151,7 @@ pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     Some(())
 }
 
-impl Serialize for Ring {
+impl Serialize for DedupWindow {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         (Raw(&self.entries), &self.past).serialize(to)
     }
@@ -172,14 +172,14 @@ impl From<(Vec<RequestId>, OldIds)> for Past {
     }
 }
 
-impl TryFrom<Written> for Ring {
+impl TryFrom<Written> for DedupWindow {
     type Error = &'static str;
 
     /// Accepts a window from a peer if all its entries are complete.
     fn try_from(Written(entries, past): Written) -> Result<Self, &'static str> {
-        let mut rest = &*entries;
-        while !rest.is_empty() {
-            rest = first_of(rest)
+        let mut remaining = &*entries;
+        while !remaining.is_empty() {
+            remaining = first_of(remaining)
                 .ok_or("an entry of the dedup window is truncated")?
                 .1;
         }
@@ -222,32 +222,32 @@ impl Entry<'_> {
 
 /// Splits off the first entry. `None` if there is no complete one.
 fn first_of(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
-    let (id, rest) = entries.split_first_chunk::<16>()?;
-    let (span, mut rest) = rest.split_first_chunk::<2>()?;
+    let (id, remaining) = entries.split_first_chunk::<16>()?;
+    let (span, mut remaining) = remaining.split_first_chunk::<2>()?;
     let (id, span) = (RequestId::from(*id), u16::from_le_bytes(*span));
     let (once, id) = match span {
         OF_CLIENT => (Some(id), None),
         FORWARDED => {
-            let (of_node, after) = rest.split_first_chunk::<16>()?;
-            rest = after;
+            let (of_node, after) = remaining.split_first_chunk::<16>()?;
+            remaining = after;
             (Some(id), Some(RequestId::from(*of_node)))
         }
         _ => (None, Some(id)),
     };
-    let (&short, mut rest) = rest.split_first()?;
+    let (&short, mut remaining) = remaining.split_first()?;
     let mut length = u32::from(short);
     if short == LONG {
-        let (long, after) = rest.split_first_chunk::<4>()?;
-        (length, rest) = (u32::from_le_bytes(*long), after);
+        let (long, after) = remaining.split_first_chunk::<4>()?;
+        (length, remaining) = (u32::from_le_bytes(*long), after);
     }
-    let (reply, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+    let (reply, remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
     let entry = Entry {
         once,
         id,
         span,
         reply,
     };
-    Some((entry, rest))
+    Some((entry, remaining))
 }
 
 /// The result of looking up a request in the dedup window.
@@ -262,7 +262,7 @@ pub enum Known<'a> {
     Forgotten,
 }
 
-impl Ring {
+impl DedupWindow {
     /// Looks up a request, to decide whether it may be executed.
     pub fn judge(&self, ids: Ids, planted: Planted) -> Known<'_> {
         let mut is_over = false;
@@ -344,7 +344,7 @@ impl Ring {
         };
         let room = match is_long(reply.len()) {
             true => 0,
-            false => RING_BYTES_MAX - reply.len(),
+            false => DEDUP_BYTES_MAX - reply.len(),
         };
         let (mut count, mut bytes, mut heard) = (0, 0, false);
         for entry in self.entries() {
@@ -376,10 +376,10 @@ impl Ring {
 
     /// Evicts the oldest reply of a sort, and records its ids. Returns the length of the reply.
     fn forget_oldest(&mut self, is_of_sort: impl Fn(&Entry<'_>) -> bool) -> Option<usize> {
-        let mut rest = &self.entries[..];
+        let mut remaining = &self.entries[..];
         loop {
-            let from = self.entries.len() - rest.len();
-            let (entry, younger) = first_of(rest)?;
+            let from = self.entries.len() - remaining.len();
+            let (entry, younger) = first_of(remaining)?;
             if is_of_sort(&entry) {
                 let past = self.past.get_or_insert_default();
                 if let Some(id) = entry.id {
@@ -393,7 +393,7 @@ impl Ring {
                 self.entries.drain(from..to);
                 return Some(forgotten);
             }
-            rest = younger;
+            remaining = younger;
         }
     }
 
@@ -424,7 +424,7 @@ impl Ring {
     /// An upper bound for the serialized length of this window after one more reply of `reply`
     /// bytes.
     pub(crate) fn weight_with(&self, reply: usize) -> usize {
-        const REST: usize = 128;
+        const OVERHEAD: usize = 128;
         if is_long(reply) {
             // A long reply replaces the other long ones.
             return self.weight_with(0) - self.long_bytes() + reply;
@@ -432,7 +432,7 @@ impl Ring {
         let of_past =
             |past: &Past| past.of_nodes.len() * size_of::<RequestId>() + past.of_clients.weight();
         let past = self.past.as_deref().map_or(0, of_past);
-        past + self.entries.len() + reply + REST
+        past + self.entries.len() + reply + OVERHEAD
     }
 
     /// The total size of the long replies.
@@ -444,8 +444,8 @@ impl Ring {
     /// Keeps only the entries for which `keep` is true.
     fn retain(&mut self, keep: impl Fn(Entry<'_>) -> bool) {
         let (mut from, mut to) = (0, 0);
-        while let Some((entry, rest)) = first_of(&self.entries[from..]) {
-            let next = self.entries.len() - rest.len();
+        while let Some((entry, remaining)) = first_of(&self.entries[from..]) {
+            let next = self.entries.len() - remaining.len();
             if keep(entry) {
                 self.entries.copy_within(from..next, to);
                 to += next - from;
@@ -472,10 +472,10 @@ impl Ring {
     }
 
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        let mut rest = &self.entries[..];
+        let mut remaining = &self.entries[..];
         std::iter::from_fn(move || {
-            let (entry, younger) = first_of(rest)?;
-            rest = younger;
+            let (entry, younger) = first_of(remaining)?;
+            remaining = younger;
             Some(entry)
         })
     }
@@ -502,7 +502,7 @@ impl Past {
     }
 }
 
-impl fmt::Debug for Ring {
+impl fmt::Debug for DedupWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }

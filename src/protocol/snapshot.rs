@@ -6,20 +6,20 @@ use smol_str::SmolStr;
 
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::growing::{self, Later, is_default};
-use super::ring::{self, RING_BYTES_MAX, Ring};
+use super::ring::{self, DEDUP_BYTES_MAX, DedupWindow};
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
-pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * RING_BYTES_MAX;
+pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * DEDUP_BYTES_MAX;
 
 /// What the keepers store of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The state. This must be the first field, for [`is_blank`] and [`due`].
+    /// The state. This must be the first field, for [`is_tombstone`] and [`due`].
     pub content: Content<Blob>,
     /// The dedup window: the latest requests that the state includes, with their replies. Most of a
     /// large window stays unchanged, and a patch omits the common suffix.
-    pub ring: Ring,
+    pub dedup: DedupWindow,
     /// The named timers, the next one first. A node of release 0.2.2 preserves them, but does not
     /// fire them.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -98,16 +98,16 @@ impl<B> Content<B> {
 
 /// Whether a serialized [`Snapshot`] has no state (a tombstone), so that the next call creates the
 /// actor anew.
-pub fn is_blank(snapshot: &[u8]) -> bool {
+pub fn is_tombstone(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
 /// The state in a serialized [`Snapshot`].
 pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
-    let (variant, mut rest) = snapshot.split_first()?;
+    let (variant, mut remaining) = snapshot.split_first()?;
     match variant {
-        1 => growing::next(&mut rest),
-        2 => growing::next(&mut rest).and_then(|_timer| growing::next(&mut rest)),
+        1 => growing::next(&mut remaining),
+        2 => growing::next(&mut remaining).and_then(|_timer| growing::next(&mut remaining)),
         _ => None,
     }
 }
@@ -134,13 +134,13 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
         let timer = growing::next(bytes)?;
         Some((growing::read(timer).ok()?, timer))
     };
-    let (variant, mut rest) = snapshot.split_first()?;
+    let (variant, mut remaining) = snapshot.split_first()?;
     let unnamed = match variant {
         1 => None,
-        2 => Some(take(&mut rest)?),
+        2 => Some(take(&mut remaining)?),
         _ => return None,
     };
-    let named = named_after(rest).and_then(|mut named| take(&mut named));
+    let named = named_after(remaining).and_then(|mut named| take(&mut named));
     match (unnamed, named) {
         (Some(one), Some(other)) => Some(Ord::min(one, other)),
         (one, other) => one.or(other),
@@ -148,10 +148,10 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
 }
 
 /// Skips a serialized state and dedup window. Returns the named timers, if there are any.
-fn named_after(mut rest: &[u8]) -> Option<&[u8]> {
-    growing::next(&mut rest)?;
-    ring::skip(&mut rest)?;
-    (growing::number(&mut rest)? > 0).then_some(rest)
+fn named_after(mut remaining: &[u8]) -> Option<&[u8]> {
+    growing::next(&mut remaining)?;
+    ring::skip(&mut remaining)?;
+    (growing::number(&mut remaining)? > 0).then_some(remaining)
 }
 
 /// A [`Snapshot`] that borrows its contents, for serialization.
@@ -159,8 +159,8 @@ fn named_after(mut rest: &[u8]) -> Option<&[u8]> {
 pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::content`].
     pub content: Content<Raw<'a>>,
-    /// As in [`Snapshot::ring`].
-    pub ring: &'a Ring,
+    /// As in [`Snapshot::dedup`].
+    pub dedup: &'a DedupWindow,
     /// As in [`Snapshot::named`].
     #[serde(skip_serializing_if = "is_default")]
     pub named: &'a [&'a Timer],
@@ -186,7 +186,7 @@ impl Snapshot {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ring::{Ids, RING_LEN};
+    use super::super::ring::{DEDUP_WINDOW_LEN, Ids};
     use super::super::types::RequestId;
     use super::*;
 
@@ -194,14 +194,14 @@ mod tests {
     fn a_snapshot_has_a_limit() {
         let encode = |len| {
             let state = vec![7; len];
-            let (content, ring, later) = (
+            let (content, dedup, later) = (
                 Content::State(Raw(&state)),
-                &Ring::default(),
+                &DedupWindow::default(),
                 &Later::default(),
             );
             SnapshotRef {
                 content,
-                ring,
+                dedup,
                 named: &[],
                 later,
             }
@@ -213,12 +213,12 @@ mod tests {
 
     #[test]
     fn a_snapshot_survives_its_encoding() {
-        let mut ring = Ring::default();
+        let mut dedup = DedupWindow::default();
         let ids = Ids {
             once: Some(RequestId(7)),
             ..Ids::default()
         };
-        ring.remember(ids, b"reply", RING_LEN);
+        dedup.remember(ids, b"reply", DEDUP_WINDOW_LEN);
         let (state, call) = (&b"state"[..], &b"call"[..]);
         let timer = Timer::new(1 << 40, 7, call.into());
         for (content, is_empty, when) in [
@@ -228,26 +228,26 @@ mod tests {
         ] {
             let snapshot = SnapshotRef {
                 content,
-                ring: &ring,
+                dedup: &dedup,
                 named: &[],
                 later: &Later::default(),
             };
             let mut bytes = Vec::new();
             growing::write(&snapshot, &mut bytes).expect("it serializes");
-            assert_eq!((is_blank(&bytes), due(&bytes)), (is_empty, when));
+            assert_eq!((is_tombstone(&bytes), due(&bytes)), (is_empty, when));
             assert_eq!(super::timer(&bytes), when.map(|due| (due, 7)));
             let read: Snapshot = growing::read(&bytes).expect("it is whole");
-            assert_eq!(read.ring, ring);
+            assert_eq!(read.dedup, dedup);
             let read = read.content.state().map(|state| &**state);
             assert_eq!(read, (!is_empty).then_some(state));
         }
-        assert_eq!((is_blank(&[]), due(&[]), due(&[2])), (true, None, None));
+        assert_eq!((is_tombstone(&[]), due(&[]), due(&[2])), (true, None, None));
     }
 
     #[test]
-    fn the_next_timer_is_found_behind_any_ring() {
+    fn the_next_timer_is_found_behind_any_dedup_window() {
         let timer = |due| Timer::new(due, due + 1, Blob::from(b"call"));
-        let mut ring = Ring::default();
+        let mut dedup = DedupWindow::default();
         for n in 0..300 {
             let state = Blob::from(vec![7; n as usize]);
             for (content, named, next) in [
@@ -270,7 +270,7 @@ mod tests {
             ] {
                 let snapshot = Snapshot {
                     content,
-                    ring: ring.clone(),
+                    dedup: dedup.clone(),
                     named,
                     later: Later::default(),
                 };
@@ -283,8 +283,8 @@ mod tests {
                 id: Some(RequestId(n)),
                 ..Ids::default()
             };
-            ring.remember(ids, b"reply", 3);
-            ring.pass(1 << 40);
+            dedup.remember(ids, b"reply", 3);
+            dedup.pass(1 << 40);
         }
     }
 }

@@ -278,13 +278,13 @@ impl View {
         }
     }
 
-    /// Replaces the outage that began in the epoch `since`, if any, with `rest`. None ends the
+    /// Replaces the outage that began in the epoch `since`, if any, with `remainder`. None ends the
     /// outage and clears its report, since nothing is lost.
-    pub fn continue_outage(&mut self, since: Epoch, rest: Option<Outage>) {
+    pub fn continue_outage(&mut self, since: Epoch, remainder: Option<Outage>) {
         self.give_up_outage(since);
         let recovery = self.recovery.get_or_insert_default();
-        match rest {
-            Some(rest) => recovery.outages.push(rest),
+        match remainder {
+            Some(remainder) => recovery.outages.push(remainder),
             None => recovery.losses.retain(|(epoch, _)| *epoch != since),
         }
         recovery.outages.sort();

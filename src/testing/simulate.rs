@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 
 use crate::actors::instance::Instance;
 use crate::actors::part::ThisNode;
-use crate::actors::server::{AwakeServer, Hosting, Served};
+use crate::actors::server::{ActiveServer, Hosting, Served};
 use crate::call::{self, CallFailure, Calls};
 use crate::encoding;
 use crate::gen_server::GenServer;
@@ -192,7 +192,7 @@ fn check<G: GenServer>(
     );
     let instance = Instance::new(key.clone(), Epoch(1), 0);
     let mut apply = |state: &Blob, call: &Call| {
-        let mut server = AwakeServer::new(Arc::clone(hosting), state.clone(), 0);
+        let mut server = ActiveServer::new(Arc::clone(hosting), state.clone(), 0);
         let request = Request {
             made_ms: call.begun,
             ..call::without_id(&call.call)
@@ -217,7 +217,7 @@ fn check<G: GenServer>(
 
 /// Runs a handler to completion.
 fn finish<G: GenServer>(
-    server: &mut AwakeServer<G>,
+    server: &mut ActiveServer<G>,
     instance: &Instance,
     this_node: &ThisNode,
     request: &Request,

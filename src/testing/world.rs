@@ -120,7 +120,7 @@ impl World {
     /// Whether the run ended before its test because of a quarantined request, which is not the
     /// application's fault.
     pub(super) fn ended_early(&self) -> bool {
-        matches!(self.driver.stop, Some(Stop::Condemned))
+        matches!(self.driver.stop, Some(Stop::Quarantined))
     }
 
     /// The message for a failed run: its seed, the reason, and the full or the short trace.
@@ -176,7 +176,7 @@ impl World {
     fn verdict(&self) -> Option<Result<(), String>> {
         let name = |key| self.driver.story.name(key);
         Some(Err(match self.driver.stop.as_ref()? {
-            Stop::Condemned => return Some(Ok(())),
+            Stop::Quarantined => return Some(Ok(())),
             Stop::Waits(key) => format!(
                 "the handler waits for something other than an actor, in {}.\n{NO_RUNTIME}",
                 name(key)

@@ -18,7 +18,7 @@ use crate::call::Version;
 use crate::disk::{self, Entry};
 use crate::protocol::disks::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
-use crate::protocol::snapshot::is_blank;
+use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Key, KeyRef, Kind, NodeId, StoreId};
 
 use super::saved::Saved;
@@ -245,7 +245,7 @@ fn read_copies(
                         generation: gen_.0,
                         number: ver,
                     },
-                    is_tombstone: is_blank(data),
+                    is_tombstone: is_tombstone(data),
                     store,
                     entry: position,
                 };

@@ -42,8 +42,8 @@ impl Release {
     /// Deserializes the other side's release, and returns the bytes after it. None if no node would
     /// send these bytes.
     pub(crate) fn read(said: &[u8]) -> Option<(Self, &[u8])> {
-        let ([oldest, newest, len], rest) = said.split_first_chunk()?;
-        let (name, rest) = rest.split_at_checked(usize::from(*len))?;
+        let ([oldest, newest, len], remaining) = said.split_first_chunk()?;
+        let (name, remaining) = remaining.split_at_checked(usize::from(*len))?;
         // Logs and shells show the name.
         let is_shown =
             |name: &[u8]| name.len() <= NAME_MAX && name.iter().all(u8::is_ascii_graphic);
@@ -55,7 +55,7 @@ impl Release {
             newest: *newest,
             name: name.to_owned(),
         };
-        (oldest <= newest).then_some((release, rest))
+        (oldest <= newest).then_some((release, remaining))
     }
 
     /// Negotiates the wire version with a node of that release: the newest one that both

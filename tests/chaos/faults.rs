@@ -121,16 +121,16 @@ impl Fault {
     pub(crate) fn apply(self, fleet: &Fleet, dice: &mut Dice) -> Result<(), String> {
         let mut names = fleet.running();
         shuffle(&mut names, dice);
-        let (one, rest) = names.split_first().ok_or("no node runs")?;
-        let two = rest.first().ok_or("one node runs")?;
-        let rest = sorted(rest);
+        let (one, remaining) = names.split_first().ok_or("no node runs")?;
+        let two = remaining.first().ok_or("one node runs")?;
+        let remaining = sorted(remaining);
         let others = sorted(&names[2..]);
         let half = (names.len() - 1) / 2;
         fleet.record_event(format!("fault {self:?}: {one}, {two}"));
         match self {
             Self::Kill => {
                 fleet.kill(one);
-                fleet.wait_members(&rest)?;
+                fleet.wait_members(&remaining)?;
                 pause(dice, (0, 1_000));
                 fleet.start(one);
             }
@@ -144,7 +144,7 @@ impl Fault {
             }
             Self::FreezeLong => {
                 fleet.freeze(one);
-                fleet.wait_members(&rest)?;
+                fleet.wait_members(&remaining)?;
                 pause(dice, (0, 3_000));
             }
             Self::UnplugShort => {
@@ -153,7 +153,7 @@ impl Fault {
             }
             Self::UnplugLong => {
                 fleet.unplug(one);
-                fleet.wait_members(&rest)?;
+                fleet.wait_members(&remaining)?;
                 pause(dice, (0, 3_000));
             }
             Self::Between => {
@@ -167,15 +167,15 @@ impl Fault {
             Self::Spreading => {
                 fleet.split(&[vec![one.clone()], vec![two.clone()]]);
                 pause(dice, SPREAD_MS);
-                rest.iter().for_each(|other| fleet.silence(other, one));
+                remaining.iter().for_each(|other| fleet.silence(other, one));
                 pause(dice, LONG_MS);
             }
             Self::Mute => {
-                rest.iter().for_each(|other| fleet.silence(one, other));
+                remaining.iter().for_each(|other| fleet.silence(one, other));
                 pause(dice, LONG_MS);
             }
             Self::Deaf => {
-                rest.iter().for_each(|other| fleet.silence(other, one));
+                remaining.iter().for_each(|other| fleet.silence(other, one));
                 pause(dice, LONG_MS);
             }
             Self::Split => {

@@ -252,7 +252,9 @@ impl Fleet {
     /// Heals all partitions, and resumes all frozen nodes.
     pub(crate) fn heal(&self) {
         let unplugged = std::mem::take(&mut *lock(&self.unplugged));
-        unplugged.iter().for_each(|name| self.machines.heal(name));
+        unplugged
+            .iter()
+            .for_each(|name| self.machines.plug_in(name));
         let broken = std::mem::take(&mut *lock(&self.broken));
         for (from, to) in &broken {
             self.machines.heal_from(from, to);

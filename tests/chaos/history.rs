@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_at_rest_is_what_was_acknowledged_and_some_of_the_rest() {
+    fn a_final_total_is_the_acknowledged_rewards_plus_some_unknown_ones() {
         let calls = [
             call(1, 5, Outcome::Total(5)),
             call(2, 70, Outcome::Unknown),

@@ -369,16 +369,16 @@ pub(crate) fn subset(sum: i64, numbers: &[(i64, usize)], tries: &mut u32) -> Opt
         return Some(Vec::new());
     }
     *tries = tries.checked_sub(1)?;
-    let ((last, i), rest) = numbers.split_last()?;
+    let ((last, i), remainder) = numbers.split_last()?;
     // Even the smallest number is too large, or all together are too small.
     if sum < numbers[0].0 || numbers.iter().map(|(number, _)| number).sum::<i64>() < sum {
         return None;
     }
-    if let Some(mut found) = subset(sum - last, rest, tries) {
+    if let Some(mut found) = subset(sum - last, remainder, tries) {
         found.push(*i);
         return Some(found);
     }
-    subset(sum, rest, tries)
+    subset(sum, remainder, tries)
 }
 
 /// A fixed pseudo-random number for each thing that can take effect. The hash of a set is the xor

@@ -22,7 +22,7 @@ use super::witness::Witness;
 use crate::support::dice::Dice;
 
 /// The pause between two faults, in milliseconds: time for calls on a healthy cluster.
-const CALM_MS: (u64, u64) = (600, 1_500);
+const FAULT_PAUSE_MS: (u64, u64) = (600, 1_500);
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -126,7 +126,7 @@ impl Setup {
         dice: &mut Dice,
         losses: &mut Vec<Loss>,
     ) -> Result<(), String> {
-        calm(dice);
+        pause_between_faults(dice);
         // All kinds in a random order, then again.
         let mut due: Vec<Fault> = Vec::new();
         while fleet.now() < self.length {
@@ -137,7 +137,7 @@ impl Setup {
             let (from, reported) = (fleet.now(), reported_losses(fleet));
             let done = fault.apply(fleet, dice);
             let until = fleet.now();
-            calm(dice);
+            pause_between_faults(dice);
             let may_lose = fault.costs(fleet.running().len()) > self.plan.backups;
             if may_lose && reported_losses(fleet) > reported {
                 losses.push(Loss { from, until });
@@ -200,8 +200,10 @@ fn reported_losses(fleet: &Fleet) -> usize {
     fleet.logs().map(count).sum()
 }
 
-fn calm(dice: &mut Dice) {
-    thread::sleep(Duration::from_millis(dice.between(CALM_MS.0, CALM_MS.1)));
+fn pause_between_faults(dice: &mut Dice) {
+    thread::sleep(Duration::from_millis(
+        dice.between(FAULT_PAUSE_MS.0, FAULT_PAUSE_MS.1),
+    ));
 }
 
 /// Returns the first contradiction.

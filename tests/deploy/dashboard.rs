@@ -45,7 +45,7 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
 /// Scrapes a node that has a lease, a disk and a call, since a node omits the metrics of features
 /// that it does not use.
 fn metrics_of_a_node() -> String {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let spec = |name| with_door(&cluster.sandbox, cluster.spec(name));
     let nodes = cluster.add_all(["a", "b"].map(spec));
     assert_eq!(nodes[0].ask("connect b"), "true");
@@ -103,7 +103,7 @@ fn labels_in(query: &str, legend: &str) -> BTreeSet<String> {
 fn lists<'a>(text: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
     text.split(start)
         .skip(1)
-        .filter_map(move |rest| rest.split(end).next())
+        .filter_map(move |remainder| remainder.split(end).next())
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -136,10 +136,12 @@ pub(super) fn clients_port() -> u64 {
 /// The grace period of each platform: how long it lets a node stop before it kills the node.
 pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
     let after = |file: &'static str, start: &str| {
-        let (_, rest) = file
+        let (_, remainder) = file
             .split_once(start)
             .unwrap_or_else(|| panic!("no {start}"));
-        let seconds = rest.split(|letter: char| !letter.is_ascii_digit()).next();
+        let seconds = remainder
+            .split(|letter: char| !letter.is_ascii_digit())
+            .next();
         Duration::from_secs(seconds.and_then(|it| it.parse().ok()).expect("seconds"))
     };
     [

@@ -148,7 +148,7 @@ impl Machines {
         self.network.unplug(&cable);
         drop(machine);
         // Reconnect the cable for the next machine.
-        self.network.heal(&cable);
+        self.network.plug_in(&cable);
         self.publish();
     }
 

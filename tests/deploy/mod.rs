@@ -268,8 +268,8 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
     let answer = |line: &str| answer(&containers, &names[0], line);
     let command = wait_for("a command is shown", || {
         let refused = answer("points player1");
-        let (_, rest) = refused.split_once("or type '")?;
-        Some(rest.split_once('\'')?.0.to_owned())
+        let (_, remainder) = refused.split_once("or type '")?;
+        Some(remainder.split_once('\'')?.0.to_owned())
     });
     // A node must have been silent for a while before it can be forgotten.
     wait_until(&command, || answer(&command) == "ok\n");

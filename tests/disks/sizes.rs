@@ -116,7 +116,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
 }
 
 #[tokio::test]
-async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_heal_it() -> Res {
+async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -> Res {
     let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
     let cluster = Cluster::start(2, builder).await?;
     let node = cluster.node(0);

@@ -35,7 +35,7 @@ async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
 }
 
 #[tokio::test]
-async fn timers_are_set_changed_and_ended_by_name_and_ring_in_order() -> Res {
+async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res {
     let node = Hall::default().solo().await?;
     let hall = opera(&node);
     let begin = set(
@@ -59,9 +59,9 @@ async fn timers_are_set_changed_and_ended_by_name_and_ring_in_order() -> Res {
         ],
     )
     .await?;
-    let rung = notes(&hall, 2).await?;
-    assert_eq!((&*rung[0].0, &*rung[1].0), ("a", "b"));
-    assert!(rung[0].1 >= now && rung[1].1 >= now + MOMENT);
+    let fired = notes(&hall, 2).await?;
+    assert_eq!((&*fired[0].0, &*fired[1].0), ("a", "b"));
+    assert!(fired[0].1 >= now && fired[1].1 >= now + MOMENT);
     assert_eq!(timer_names(&hall).await?, [""]);
     set(&hall, [("d", After(HOUR))]).await?;
     hall.delete().await?;

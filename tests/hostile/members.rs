@@ -79,7 +79,7 @@ impl World {
             let peer = world.nodes[0].me().id.clone();
             world.step(n, Input::Connect { peer, token: 1 });
             for _ in 0..150 {
-                world.calm();
+                world.run_without_faults();
             }
         }
         world.link(true);
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Advances time without faults.
-    pub(crate) fn calm(&mut self) {
+    pub(crate) fn run_without_faults(&mut self) {
         self.now += 50;
         for n in 0..3 {
             self.step(n, Input::Tick);
@@ -131,7 +131,7 @@ impl World {
             1..3 => self.link(true),
             3 => self.now += self.dice.between(0, 3_000),
             4 => drop(self.net.pop()),
-            _ => self.calm(),
+            _ => self.run_without_faults(),
         }
     }
 

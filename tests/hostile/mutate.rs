@@ -95,21 +95,21 @@ fn some_data(dice: &mut Dice) -> Blob {
 fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
     match msg {
         Msg::OwnerIs { key, .. } => *key = some_key(dice, all),
-        Msg::Claim { key, rests } => match dice.between(0, 2) {
+        Msg::Claim { key, passivations } => match dice.between(0, 2) {
             0 => *key = some_key(dice, all),
-            _ => *rests = number(dice, *rests),
+            _ => *passivations = number(dice, *passivations),
         },
         Msg::Grant {
             key,
             gen_,
             ver,
             data,
-            rests,
+            passivations,
         } => match dice.between(0, 5) {
             0 => *key = some_key(dice, all),
             1 => *gen_ = Epoch(number(dice, gen_.0)),
             2 => *ver = number(dice, *ver),
-            3 => *rests = number(dice, *rests),
+            3 => *passivations = number(dice, *passivations),
             _ => *data = some_data(dice),
         },
         Msg::Put {
@@ -222,14 +222,17 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let token = number(dice, 3);
     let node = dice.pick(nodes).expect("there are nodes");
     match dice.between(0, 22) {
-        0 => Msg::Claim { key, rests: token },
+        0 => Msg::Claim {
+            key,
+            passivations: token,
+        },
         1 => Msg::OwnerIs { key, owner: node },
         2 => Msg::Grant {
             key,
             gen_,
             ver,
             data,
-            rests: token,
+            passivations: token,
         },
         3 => Msg::Put {
             key,

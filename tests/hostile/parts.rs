@@ -166,7 +166,7 @@ impl World {
                     }
                     self.step(
                         n,
-                        Input::Rest {
+                        Input::Passivate {
                             key,
                             gen_,
                             words: None,
@@ -449,13 +449,17 @@ impl World {
         }
         assert!(count <= EFFECTS_MAX, "{count} effects of {cause:?}");
         packets.into_iter().for_each(|packet| self.send(packet));
-        let calm = effects.iter().find_map(|effect| match effect {
-            Effect::Progress(epoch, Progress::Complete) => Some(Input::Calm(*epoch)),
+        let synced = effects.iter().find_map(|effect| match effect {
+            Effect::Progress(epoch, Progress::Complete) => Some(Input::Synced(*epoch)),
             _ => None,
         });
         effects.into_iter().for_each(|it| self.effect(n, it));
-        let heal = (self.nodes[n].shard.next_deadline() == Deadline::Now).then_some(Input::Heal);
-        calm.into_iter().chain(heal).for_each(|it| self.step(n, it));
+        let repair =
+            (self.nodes[n].shard.next_deadline() == Deadline::Now).then_some(Input::Repair);
+        synced
+            .into_iter()
+            .chain(repair)
+            .for_each(|it| self.step(n, it));
     }
 
     fn effect(&mut self, n: usize, effect: Effect) {
@@ -484,7 +488,7 @@ impl World {
                     Answer::Unavailable => "unavailable",
                     Answer::NotHosted => "not hosted",
                     Answer::Unknown => "unknown",
-                    Answer::Condemned(_) => "quarantined",
+                    Answer::Quarantined(_) => "quarantined",
                     Answer::Elsewhere(_) => panic!("no client gets this"),
                 };
                 *self.answers.entry(kind).or_default() += 1;
@@ -516,7 +520,7 @@ impl World {
     }
 
     /// Ends all faults, and runs until every request is answered.
-    pub(crate) fn heal(&mut self) {
+    pub(crate) fn recover(&mut self) {
         for node in &mut self.nodes {
             node.leased = true;
         }

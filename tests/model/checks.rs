@@ -131,7 +131,8 @@ pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
     // A passivation was concurrent with the loss. The home sent `Done` before it got the record, so
     // the barrier would not wait for it as the owner.
     let is_done = |home: &Node| home.engine().done_sent() && !home.engine().is_complete();
-    let is_passivated = w.rests < cfg.rests && w.living().all(|(_, it)| it.own().is_none());
+    let is_passivated =
+        w.passivations < cfg.passivations && w.living().all(|(_, it)| it.own().is_none());
     if is_passivated && view.home().and_then(|n| w.node(n)).is_some_and(is_done) {
         return Ok(());
     }
@@ -162,7 +163,7 @@ pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
         let mut probe = w.clone();
         cfg.begin_move(&mut probe, owner, to);
         cfg.ask(&mut probe, owner, PROBE, false, None);
-        cfg.rest(&mut probe, owner);
+        cfg.passivate(&mut probe, owner);
         // No tick passes, so the move cannot rely on a retransmission.
         fall_silent(cfg, &mut probe);
         if !has(probe.acked, PROBE) || !owns(&probe, to) {
@@ -181,7 +182,7 @@ pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
     let view = w.views[usize::from(w.last)];
     // A request on probation may wait longer: until a reservation expires, or until another request
     // claims a grant that was lost.
-    let is_empty = |it: &Engine| it.held_bytes() == 0 || it.has_suspects();
+    let is_empty = |it: &Engine| it.held_bytes() == 0 || it.has_requests_on_probation();
     let is_through = |node: &Node| node.engine().is_complete() && is_empty(node.engine());
     let mut active = iter(view.active()).filter_map(|n| w.node(n));
     if cfg.shares_load() && !active.all(is_through) {
@@ -339,14 +340,14 @@ impl Model for Cfg {
                 },
             ));
         }
-        if self.rests > 0 && self.short == 0 && self.clients * self.ops + self.retries > 1 {
+        if self.passivations > 0 && self.short == 0 && self.clients * self.ops + self.retries > 1 {
             checks.push(Property::<Self>::sometimes(
                 "a passivated actor is activated on another node in the same epoch",
                 |cfg: &Cfg, w| {
                     let woken = |(_, node): (u8, &Node)| {
-                        node.own().is_some() && node.engine().rests() == 0 && w.acked != 0
+                        node.own().is_some() && node.engine().passivations() == 0 && w.acked != 0
                     };
-                    w.last == 1 && w.rests < cfg.rests && w.living().any(woken)
+                    w.last == 1 && w.passivations < cfg.passivations && w.living().any(woken)
                 },
             ));
         }

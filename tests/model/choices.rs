@@ -30,12 +30,12 @@ impl Cfg {
             }
             let is_moving = node.engine().is_moving(&KEY);
             let skips_drain = is_moving && self.planted.has(Defect::MoveWithoutDrain);
-            if w.rests > 0 && (node.may_rest() || skips_drain) {
-                acts.push(Action::Rest(n));
+            if w.passivations > 0 && (node.may_passivate() || skips_drain) {
+                acts.push(Action::Passivate(n));
             }
             if is_moving {
                 acts.push(Action::Expire(n));
-            } else if w.moves > 0 && w.rests > 0 {
+            } else if w.moves > 0 && w.passivations > 0 {
                 let targets = iter(view.members).filter(|to| node.may_move(*to));
                 acts.extend(targets.map(|to| Action::Move { node: n, to }));
             }
@@ -199,9 +199,9 @@ impl Cfg {
                 next.leaving |= bit(m);
                 w.decide(next);
             }
-            Action::Rest(n) => {
-                w.rests -= 1;
-                self.rest(&mut w, n);
+            Action::Passivate(n) => {
+                w.passivations -= 1;
+                self.passivate(&mut w, n);
             }
             Action::Move { node, to } => {
                 w.moves -= 1;
@@ -267,7 +267,7 @@ fn complete_matters(w: &World, n: u8, backups: u32) -> bool {
     view.home() == Some(n) && !node.engine().has_authority(&KEY)
         || !has(view.top(backups), n) && node.rec().is_some()
         || has(view.leaving, n)
-        || node.engine().has_blanks()
-        || node.engine().has_suspects()
-        || w.rests > 0 && node.own().is_some()
+        || node.engine().has_tombstones()
+        || node.engine().has_requests_on_probation()
+        || w.passivations > 0 && node.own().is_some()
 }

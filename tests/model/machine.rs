@@ -41,7 +41,7 @@ impl Cfg {
     }
 
     /// The actor of node `n` has been idle long enough to be passivated.
-    pub fn rest(&self, w: &mut World, n: u8) {
+    pub fn passivate(&self, w: &mut World, n: u8) {
         let Some((at, _)) = w.node(n).and_then(Node::own) else {
             return;
         };
@@ -52,7 +52,7 @@ impl Cfg {
         self.step(
             w,
             n,
-            Input::Rest {
+            Input::Passivate {
                 key: KEY.clone(),
                 gen_: Epoch(at.gen_.into()),
                 words: None,
@@ -127,7 +127,7 @@ impl Cfg {
         );
         if let Content::Hold { at, val } = p.content
             // A Hold without a state carries no new information.
-            && !val.is_blank()
+            && !val.is_stateless()
             && own.is_none()
             && authority
             && at_epoch == p.epoch
@@ -139,7 +139,7 @@ impl Cfg {
                 w.flags |= flags::SURPRISE;
             }
         }
-        if matches!(p.content, Content::OwnerIs { .. }) && self.rests > 0 {
+        if matches!(p.content, Content::OwnerIs { .. }) && self.passivations > 0 {
             w.net.retain(|other| *other != p);
         }
         if let Content::Frame(_) = p.content {
@@ -254,7 +254,7 @@ impl Cfg {
             false => loose::take_out(shard, &mut OpenLinks),
         };
         if shard.next_deadline() == Deadline::Now {
-            events.push_back((n, Event::Input(Input::Heal)));
+            events.push_back((n, Event::Input(Input::Repair)));
         }
         match (self.framed, self.slow_puts) {
             (true, false) => self.put(w, n, Set::MAX),
@@ -283,8 +283,8 @@ impl Cfg {
         let Some((_, mut val)) = own else {
             return direct.then(|| asked(op));
         };
-        let is_condemned = op & CONDEMNED != 0;
-        let op = op & !CONDEMNED;
+        let is_quarantined = op & QUARANTINED != 0;
+        let op = op & !QUARANTINED;
         let known = has(self.read_ops(), op) || has_id && val.count(op) > 0;
         let outcome = |ran| {
             let direct = direct.then(|| (op.into(), request(op, false)));
@@ -295,7 +295,7 @@ impl Cfg {
                 direct,
             })
         };
-        if is_condemned && !known {
+        if is_quarantined && !known {
             // A crash report reveals nothing about the state, so the model does not count it as an
             // answer.
             return Some(outcome(Ran::Unknown));
@@ -356,7 +356,7 @@ impl Cfg {
             content,
         };
         let at_once = match content {
-            Content::HoldAck { .. } => self.rests == 0,
+            Content::HoldAck { .. } => self.passivations == 0,
             Content::Report { .. } => !self.slow_reports,
             _ => false,
         };
@@ -421,7 +421,7 @@ impl Cfg {
             | Effect::BackedUp { .. }
             | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),
             Effect::Progress(epoch, Progress::Complete) => {
-                events.push_back((n, Event::Input(Input::Calm(epoch))));
+                events.push_back((n, Event::Input(Input::Synced(epoch))));
             }
         }
     }

@@ -176,7 +176,7 @@ impl Val {
     }
 
     /// Whether the actor was never called, or was deleted and not called since.
-    pub fn is_blank(self) -> bool {
+    pub fn is_stateless(self) -> bool {
         self == Self::default() || self.0 & GONE != 0
     }
 
@@ -214,15 +214,15 @@ impl Val {
 }
 
 /// Set in an operation whose request is quarantined: nodes died while they had it.
-pub const CONDEMNED: u8 = 1 << 7;
+pub const QUARANTINED: u8 = 1 << 7;
 
 pub fn request(op: u8, again: bool) -> Request {
     const OPS: &[u8] = &[0, 1, 2, 3, 4, 5, 6, 7];
     Request {
-        id: Some(RequestId(u128::from(op & !CONDEMNED))),
-        payload: match op & CONDEMNED {
+        id: Some(RequestId(u128::from(op & !QUARANTINED))),
+        payload: match op & QUARANTINED {
             0 => Blob::from(&OPS[usize::from(op)..][..1]),
-            _ => Blob::from(&[u8::MAX, 0, op & !CONDEMNED]),
+            _ => Blob::from(&[u8::MAX, 0, op & !QUARANTINED]),
         },
         again,
         once: false,
@@ -231,8 +231,8 @@ pub fn request(op: u8, again: bool) -> Request {
 }
 
 pub fn op_of(request: &Request) -> u8 {
-    match request.condemned() {
-        Some((_, call)) => call[0] | CONDEMNED,
+    match request.quarantined() {
+        Some((_, call)) => call[0] | QUARANTINED,
         None => request.payload[0],
     }
 }
@@ -275,7 +275,7 @@ impl Version {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
 pub enum Content {
     Claim {
-        rests: u8,
+        passivations: u8,
     },
     OwnerIs {
         owner: u8,
@@ -283,7 +283,7 @@ pub enum Content {
     Grant {
         at: Version,
         val: Val,
-        rests: u8,
+        passivations: u8,
     },
     Put {
         at: Version,
@@ -333,8 +333,8 @@ impl Content {
     /// locate queries.
     pub fn of(msg: &Msg) -> Option<Self> {
         Some(match msg {
-            Msg::Claim { rests, .. } => Self::Claim {
-                rests: *rests as u8,
+            Msg::Claim { passivations, .. } => Self::Claim {
+                passivations: *passivations as u8,
             },
             Msg::OwnerIs { owner, .. } => Self::OwnerIs {
                 owner: index(owner),
@@ -343,12 +343,12 @@ impl Content {
                 gen_,
                 ver,
                 data,
-                rests,
+                passivations,
                 ..
             } => Self::Grant {
                 at: Version::of(*gen_, *ver),
                 val: Val::decode(data),
-                rests: *rests as u8,
+                passivations: *passivations as u8,
             },
             Msg::Put {
                 gen_, ver, data, ..
@@ -432,20 +432,24 @@ impl Content {
             }
         };
         match self {
-            Self::Claim { rests } => Msg::Claim {
+            Self::Claim { passivations } => Msg::Claim {
                 key,
-                rests: rests.into(),
+                passivations: passivations.into(),
             },
             Self::OwnerIs { owner } => Msg::OwnerIs {
                 key,
                 owner: id(owner),
             },
-            Self::Grant { at, val, rests } => Msg::Grant {
+            Self::Grant {
+                at,
+                val,
+                passivations,
+            } => Msg::Grant {
                 key,
                 gen_: at.epoch(),
                 ver: at.ver.into(),
                 data: data(val),
-                rests: rests.into(),
+                passivations: passivations.into(),
             },
             Self::Put { at, val } => Msg::Put {
                 key,

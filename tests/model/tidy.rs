@@ -61,8 +61,8 @@ impl Cfg {
             if !of_use {
                 w.done[usize::from(epoch)] = 0;
             }
-            let blanks = w.living().any(|(_, node)| node.engine().has_blanks());
-            if !of_use || !blanks {
+            let has_tombstones = w.living().any(|(_, node)| node.engine().has_tombstones());
+            if !of_use || !has_tombstones {
                 w.clean[usize::from(epoch)] = 0;
             }
         }
@@ -77,34 +77,34 @@ impl Cfg {
         }
         let now = to.epoch() == p.epoch;
         // With passivation, an owner of this epoch can become the owner again.
-        let rests = self.rests > 0;
-        let may_rest = w.rests > 0;
+        let passivates = self.passivations > 0;
+        let may_passivate = w.passivations > 0;
         if to.epoch() > p.epoch && !self.takes_stale(&p.content) {
             return false;
         }
         let from = w.node(p.from);
         // A home that is short of memory may passivate the actor before it has authority.
-        let knows = |home| knows(home) && !(may_rest && self.short != 0);
+        let knows = |home| knows(home) && !(may_passivate && self.short != 0);
         match p.content {
             Content::PutAck { at } => {
                 to.own().is_some_and(|(own, _)| own.gen_ == at.gen_)
                     && acked(to, p.from) < Some(at.ver)
-                    || rests && (may_rest || to.own().is_none())
+                    || passivates && (may_passivate || to.own().is_none())
             }
-            Content::Grant { .. } => may_rest || to.own().is_none(),
-            Content::Claim { .. } => may_rest || from.is_none_or(|from| from.own().is_none()),
+            Content::Grant { .. } => may_passivate || to.own().is_none(),
+            Content::Claim { .. } => may_passivate || from.is_none_or(|from| from.own().is_none()),
             Content::Put { at, .. } => {
                 let Some((rec, _, owner, confirmed)) = to.rec() else {
                     return true;
                 };
                 let stale =
-                    (rec.gen_ == at.gen_ || rests && rec.gen_ > at.gen_) && rec.ver > at.ver;
+                    (rec.gen_ == at.gen_ || passivates && rec.gen_ > at.gen_) && rec.ver > at.ver;
                 let kept = rec == at && owner == Some(p.from) && confirmed;
                 let counted = from.is_some_and(|from| {
                     from.own().is_some_and(|(own, _)| own.gen_ == at.gen_)
                         && acked(from, p.to) >= Some(at.ver)
                 });
-                !(now && (stale || kept && counted && !may_rest))
+                !(now && (stale || kept && counted && !may_passivate))
             }
             Content::Hold { at, .. } => {
                 let merged = to.own().is_some_and(|(own, _)| own >= at)
@@ -117,7 +117,7 @@ impl Cfg {
                 !(now && merged && !counts) || self.deletes
             }
             // The acknowledged version is unique: no later Hold has it again.
-            Content::HoldAck { at } if rests && now => {
+            Content::HoldAck { at } if passivates && now => {
                 to.rec().is_some_and(|(rec, ..)| rec == at)
                     && !to.engine().is_held_by(&KEY, &id(p.from))
             }

@@ -52,8 +52,8 @@ pub struct Cfg {
     pub joins: u8,
     pub leaves: u8,
     /// How often an idle actor is passivated.
-    pub rests: u8,
-    /// How often an owner begins a move. Completing a move uses up one of the `rests`.
+    pub passivations: u8,
+    /// How often an owner begins a move. Completing a move uses up one of the `passivations`.
     pub moves: u8,
     /// The members that refuse copies, that are short of memory, and that are full. At first all nodes know that.
     pub refusing: Set,
@@ -111,7 +111,7 @@ impl Cfg {
         evicts: 1,
         joins: 0,
         leaves: 0,
-        rests: 0,
+        passivations: 0,
         moves: 0,
         refusing: 0,
         short: 0,
@@ -262,9 +262,9 @@ impl Node {
     }
 
     /// Whether its actor can be passivated.
-    pub fn may_rest(&self) -> bool {
+    pub fn may_passivate(&self) -> bool {
         let gen_ = self.engine().owns(&KEY);
-        gen_.is_some_and(|gen_| self.engine().may_rest(&KEY, gen_))
+        gen_.is_some_and(|gen_| self.engine().may_passivate(&KEY, gen_))
     }
 
     /// Whether its actor can begin to move to that member.
@@ -342,7 +342,7 @@ pub struct World {
     pub evicts: u8,
     pub joins: u8,
     pub leaves: u8,
-    pub rests: u8,
+    pub passivations: u8,
     pub moves: u8,
     pub room_changes: u8,
     /// The nodes that believe that members lack memory.
@@ -405,7 +405,7 @@ pub enum Action {
     Leave(u8),
     Exit(u8),
     /// The actor is passivated.
-    Rest(u8),
+    Passivate(u8),
     Move {
         node: u8,
         to: u8,
@@ -478,7 +478,7 @@ impl Cfg {
             evicts: self.evicts,
             joins: self.joins,
             leaves: self.leaves,
-            rests: self.rests,
+            passivations: self.passivations,
             moves: self.moves,
             room_changes: self.room_changes,
             worried: 0,

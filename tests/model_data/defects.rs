@@ -30,7 +30,7 @@ fn new_home() -> Cfg {
 
 /// The actor is passivated, and then called again.
 const RESTING: Cfg = Cfg {
-    rests: 1,
+    passivations: 1,
     ops: 2,
     crashes: 0,
     evicts: 0,
@@ -73,7 +73,7 @@ fn a_record_granted_before_the_barrier_loses_what_was_acknowledged() {
 
 #[test]
 fn a_home_that_does_not_wait_for_all_reports_loses_what_was_acknowledged() {
-    violates(I2_AUTHORITY, Defect::PartialInquiry, new_home());
+    violates(I2_AUTHORITY, Defect::PartialKeyRecovery, new_home());
 }
 
 #[test]
@@ -197,18 +197,18 @@ fn a_server_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
 }
 
 #[test]
-fn a_record_at_rest_dropped_before_the_others_have_it_is_lost() {
+fn a_passivated_record_dropped_before_the_others_have_it_is_lost() {
     let crash = Cfg {
         ops: 1,
         crashes: 1,
         ..RESTING
     };
-    violates(I2_DURABLE, Defect::RestWithoutAcks, crash);
+    violates(I2_DURABLE, Defect::PassivateWithoutAcks, crash);
 }
 
 #[test]
-fn a_server_that_rests_without_a_version_of_its_own_is_never_served_again() {
-    violates(I4, Defect::RestSameVersion, RESTING);
+fn an_actor_passivated_without_a_version_of_its_own_is_never_served_again() {
+    violates(I4, Defect::PassivateSameVersion, RESTING);
 }
 
 #[test]
@@ -220,31 +220,31 @@ fn a_deleted_server_is_back_where_its_record_goes_while_an_older_copy_is_left() 
         live_every: 0,
         ..RESTED
     };
-    violates(I2_AUTHORITY, Defect::BlankDroppedEarly, cfg);
+    violates(I2_AUTHORITY, Defect::TombstoneDroppedEarly, cfg);
 }
 
 #[test]
 fn a_call_passed_on_at_once_ends_a_node_while_copies_are_missing() {
-    violates(UNDEADLY, Defect::SuspectAtOnce, DEADLY);
+    violates(UNDEADLY, Defect::PoisonRetriedAtOnce, DEADLY);
 }
 
 #[test]
 fn a_call_passed_on_for_ever_ends_a_third_node() {
-    violates(UNDEADLY, Defect::SuspectForever, DEADLY);
+    violates(UNDEADLY, Defect::PoisonRetriedForever, DEADLY);
 }
 
 #[test]
-fn a_grant_of_before_the_rest_makes_two_owners() {
-    violates(I1_OWN, Defect::GrantBeforeRest, RESTING);
+fn a_grant_from_before_the_passivation_makes_two_owners() {
+    violates(I1_OWN, Defect::GrantBeforePassivation, RESTING);
 }
 
 #[test]
-fn a_grant_of_before_the_rest_forgets_what_was_acknowledged() {
+fn a_grant_from_before_the_passivation_forgets_what_was_acknowledged() {
     violates(
         I2_ANSWER,
-        Defect::GrantBeforeRest,
+        Defect::GrantBeforePassivation,
         Cfg {
-            rests: 2,
+            passivations: 2,
             ..RESTING
         },
     );
@@ -315,7 +315,7 @@ fn a_surplus_record_dropped_before_its_holders_have_it_is_lost() {
         Defect::SurplusDroppedEarly,
         Cfg {
             refusing,
-            rests: 1,
+            passivations: 1,
             ..new_home()
         },
     );

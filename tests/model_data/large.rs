@@ -4,12 +4,12 @@ use super::*;
 
 /// Passivations, concurrent with several other events.
 #[test]
-fn everything_at_rest_that_fits() {
+fn everything_with_passivation_that_fits() {
     let table = [
         (
             Cfg {
                 ops: 2,
-                rests: 2,
+                passivations: 2,
                 crashes: 1,
                 evicts: 1,
                 live_every: 64,
@@ -30,7 +30,7 @@ fn everything_at_rest_that_fits() {
         (
             Cfg {
                 retries: 1,
-                rests: 2,
+                passivations: 2,
                 live_every: 64,
                 ..RESTED
             },
@@ -71,7 +71,7 @@ fn everything_at_rest_that_fits() {
         (
             Cfg {
                 clients: 2,
-                rests: 2,
+                passivations: 2,
                 reads: true,
                 lease: true,
                 live_every: 64,

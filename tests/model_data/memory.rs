@@ -8,7 +8,7 @@ const PRESSED: Cfg = Cfg {
     clients: 1,
     reads: false,
     short: 0b011,
-    rests: 1,
+    passivations: 1,
     ..DEGRADED
 };
 
@@ -120,7 +120,7 @@ fn memory_is_short_beside_other_events() {
         (
             Cfg {
                 short: 0b011,
-                rests: 1,
+                passivations: 1,
                 ..degraded.clone()
             },
             65_276,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_server_at_rest_is_asked_again() {
+fn a_passivated_actor_is_called_again() {
     holds(
         &Cfg {
             retries: 1,
@@ -32,10 +32,10 @@ fn a_server_at_rest_is_asked_again() {
 }
 
 #[test]
-fn a_server_goes_to_rest_twice_in_one_epoch() {
+fn an_actor_is_passivated_twice_in_one_epoch() {
     holds(
         &Cfg {
-            rests: 2,
+            passivations: 2,
             ops: 2,
             live_every: 4,
             ..RESTED
@@ -45,7 +45,7 @@ fn a_server_goes_to_rest_twice_in_one_epoch() {
 }
 
 #[test]
-fn a_server_goes_to_rest_beside_a_loss() {
+fn an_actor_is_passivated_during_a_loss() {
     holds(
         &Cfg {
             ops: 2,
@@ -68,7 +68,7 @@ fn a_server_goes_to_rest_beside_a_loss() {
 }
 
 #[test]
-fn a_server_with_two_backups_goes_to_rest() {
+fn an_actor_with_two_backups_is_passivated() {
     holds(
         &Cfg {
             backups: 2,
@@ -81,7 +81,7 @@ fn a_server_with_two_backups_goes_to_rest() {
 }
 
 #[test]
-fn a_server_goes_to_rest_beside_a_join_or_a_leave() {
+fn an_actor_is_passivated_during_a_join_or_a_leave() {
     holds(
         &Cfg {
             live_every: 1,

@@ -108,14 +108,14 @@ fn a_cold_start_that_leaves_out_an_outdated_store_loses_the_only_copy() {
 }
 
 #[test]
-fn a_blank_that_goes_before_the_disks_are_purged_lets_its_server_come_back() {
+fn a_tombstone_that_goes_before_the_disks_are_purged_lets_its_actor_come_back() {
     let opening = &[Join(0), Write(0), Barrier, Change(0), Renew, Barrier];
     let config = Config {
         mishaps: 1,
         opening,
         ..MOVE_AND_DELETION
     };
-    assert_caught(Defect::BlankBeforeDisks, config, Wrong::CameBack);
+    assert_caught(Defect::TombstoneBeforeDisks, config, Wrong::CameBack);
 }
 
 #[test]

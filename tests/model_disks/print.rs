@@ -52,7 +52,7 @@ pub(super) fn fingerprint(world: &World) -> u128 {
 impl Print<'_> {
     fn cluster(&mut self, cluster: &Cluster) {
         self.view(&cluster.view);
-        self.add(&[cluster.living, cluster.holders, cluster.blank as u8]);
+        self.add(&[cluster.living, cluster.holders, cluster.tombstone as u8]);
         self.add(&[cluster.is_synced.into(), cluster.vanished.min(2) as u8]);
         let (world, view) = (self.world, &cluster.view);
         let is_read = |it: &&Rc<Node>| !world.is_past_stores() && it.disk.newest().is_some();

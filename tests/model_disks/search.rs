@@ -35,7 +35,7 @@ struct Graph<'a> {
     /// Whether all nodes serve in that world.
     is_whole: Vec<bool>,
     /// The edges of the steps that are not faults.
-    calm_steps: Vec<(u32, u32)>,
+    fault_free_steps: Vec<(u32, u32)>,
     queue: VecDeque<(u32, World)>,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn search(config: &Config, order: Order, states_max: usize) -> Outcom
         numbers: HashMap::new(),
         parents: Vec::new(),
         is_whole: Vec::new(),
-        calm_steps: Vec::new(),
+        fault_free_steps: Vec::new(),
         queue: VecDeque::new(),
     };
     graph.add(World::first(config), None);
@@ -88,7 +88,7 @@ impl Graph<'_> {
             }
             let to = self.add(next, Some((from, step)));
             if to != from && !matches!(step, Step::Mishap(_)) {
-                self.calm_steps.push((from, to));
+                self.fault_free_steps.push((from, to));
             }
         }
         None
@@ -111,7 +111,7 @@ impl Graph<'_> {
     fn first_stuck(&self) -> Option<u32> {
         let (mut can_serve, mut has_grown) = (self.is_whole.clone(), true);
         while std::mem::take(&mut has_grown) {
-            for &(from, to) in self.calm_steps.iter().rev() {
+            for &(from, to) in self.fault_free_steps.iter().rev() {
                 if can_serve[to as usize] && !can_serve[from as usize] {
                     (can_serve[from as usize], has_grown) = (true, true);
                 }

@@ -11,7 +11,7 @@ use statekeeper::protocol::view::View;
 use super::Config;
 use super::node::{NAMES, Place, Process, Version, place_of};
 use super::promise::Wrong;
-use super::world::{ALL, Blank, CLUSTER, Cluster, Places, World, bit, each, places};
+use super::world::{ALL, CLUSTER, Cluster, Places, Tombstone, World, bit, each, places};
 
 impl World {
     /// Bootstraps the first view, in which one member has x.
@@ -26,13 +26,13 @@ impl World {
     pub(super) fn barrier(&mut self, config: &Config) {
         let cluster = self.cluster_mut();
         (cluster.is_synced, cluster.holders, cluster.vanished) = (true, cluster.living, 0);
-        let (living, homes, blank) = (cluster.living, cluster.homes(), cluster.blank);
-        let newest = self.newest(living).filter(|_| blank != Blank::Due);
-        let is_blank = config.deletes && newest == Some(Version::New);
-        self.cluster_mut().blank = if is_blank {
-            Blank::Noted
+        let (living, homes, tombstone) = (cluster.living, cluster.homes(), cluster.tombstone);
+        let newest = self.newest(living).filter(|_| tombstone != Tombstone::Due);
+        let is_tombstone = config.deletes && newest == Some(Version::New);
+        self.cluster_mut().tombstone = if is_tombstone {
+            Tombstone::Noted
         } else {
-            Blank::Unnoted
+            Tombstone::Unnoted
         };
         for place in each(living) {
             let (process, _) = self.at(place);
@@ -190,7 +190,7 @@ impl World {
             is_synced: false,
             holders: 0,
             vanished: 0,
-            blank: Blank::Unnoted,
+            tombstone: Tombstone::Unnoted,
         });
         self.install(config, view);
     }
@@ -200,8 +200,9 @@ impl World {
         let living = places(|place| view.members.iter().any(|it| place_of(it.store) == place));
         let before = self.cluster_mut().clone();
         let is_clean = before.is_synced && self.is_purged(config, before.living & living);
-        let has_blank = self.newest(before.living & living) == Some(Version::New);
-        let is_due = before.blank == Blank::Noted && is_clean && has_blank && !view.waits();
+        let has_tombstone = self.newest(before.living & living) == Some(Version::New);
+        let is_due =
+            before.tombstone == Tombstone::Noted && is_clean && has_tombstone && !view.waits();
         for place in each(living) {
             self.node_mut(place).stale_view = None;
             let (process, disk) = self.at(place);
@@ -211,7 +212,11 @@ impl World {
             view: Rc::new(view),
             living,
             is_synced: false,
-            blank: if is_due { Blank::Due } else { Blank::Unnoted },
+            tombstone: if is_due {
+                Tombstone::Due
+            } else {
+                Tombstone::Unnoted
+            },
             ..before
         });
     }

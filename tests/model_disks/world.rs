@@ -83,12 +83,12 @@ pub(super) struct Cluster {
     pub(super) holders: Places,
     /// How many members were evicted since that barrier.
     pub(super) vanished: u32,
-    pub(super) blank: Blank,
+    pub(super) tombstone: Tombstone,
 }
 
 /// The GC stage of the tombstone of x: see `engine/slots/blanks.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Blank {
+pub(super) enum Tombstone {
     Unnoted,
     /// It existed when the view was installed.
     Noted,
@@ -185,8 +185,8 @@ impl World {
 
     /// Whether no store will be read any more.
     pub(super) fn is_past_stores(&self) -> bool {
-        let is_calm = |it: &Cluster| !it.view.waits() && it.living == it.members();
-        self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_calm)
+        let is_stable = |it: &Cluster| !it.view.waits() && it.living == it.members();
+        self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_stable)
     }
 
     /// The cluster, if clients get answers about x.
@@ -205,7 +205,7 @@ impl World {
 
     pub(super) fn is_purged(&self, config: &Config, among: Places) -> bool {
         each(among).all(|place| self.process(place).is_purged)
-            || config.planted.has(Defect::BlankBeforeDisks)
+            || config.planted.has(Defect::TombstoneBeforeDisks)
     }
 
     /// Whether some manifest expects more changes than the disk of that node has.
@@ -259,7 +259,7 @@ impl World {
         let mut others = each(self.running() & !bit(place)).map(|it| self.process(it));
         let is_asked =
             process.is_full || process.durable_wait.is_some() || !others.all(is_answered);
-        self.is_at_rest(place) && !is_asked
+        self.is_quiescent(place) && !is_asked
     }
 
     fn steps_of_cluster(&self, config: &Config, cluster: &Cluster, steps: &mut Vec<Step>) {
@@ -286,9 +286,10 @@ impl World {
     }
 
     fn wants_view(&self, config: &Config, cluster: &Cluster) -> bool {
-        let has_blank = config.deletes && self.newest(cluster.living) == Some(Version::New);
-        let helps = cluster.blank == Blank::Unnoted || self.is_purged(config, cluster.living);
-        self.mishaps > 0 && cluster.is_synced && has_blank && helps
+        let has_tombstone = config.deletes && self.newest(cluster.living) == Some(Version::New);
+        let helps =
+            cluster.tombstone == Tombstone::Unnoted || self.is_purged(config, cluster.living);
+        self.mishaps > 0 && cluster.is_synced && has_tombstone && helps
     }
 
     /// Whether a view that waits can have just these members.
@@ -429,7 +430,7 @@ impl World {
         // base, the GC epoch and the changes of the others.
         for _ in 0..6 {
             self.ping();
-            let is_done = |place| self.process(place).is_full || self.is_at_rest(place);
+            let is_done = |place| self.process(place).is_full || self.is_quiescent(place);
             if each(self.running()).all(is_done) {
                 return;
             }
@@ -441,7 +442,7 @@ impl World {
         }
     }
 
-    fn is_at_rest(&self, place: Place) -> bool {
+    fn is_quiescent(&self, place: Place) -> bool {
         let process = self.process(place);
         process.is_purged && process.has_caught_up(&self.nodes[place].disk)
     }
@@ -513,14 +514,14 @@ impl World {
         let is_known = is_change && each(cluster.members()).all(has_noted);
         let is_on_both = is_known && each(cluster.homes()).all(has_change);
         let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
-        let are_at_rest = each(working).all(|it| self.is_at_rest(it));
+        let are_quiescent = each(working).all(|it| self.is_quiescent(it));
         // An old copy is detected only once the other manifests have recorded the change.
         let is_everywhere =
-            are_at_rest && working.count_ones() > 1 || is_on_both && !config.has_copies;
+            are_quiescent && working.count_ones() > 1 || is_on_both && !config.has_copies;
         // A hung disk cannot warn the next start that it lacks the change.
-        if is_everywhere || are_at_rest && is_on_one && !config.hangs {
+        if is_everywhere || are_quiescent && is_on_one && !config.hangs {
             self.promise.secure();
-        } else if are_at_rest && is_on_one {
+        } else if are_quiescent && is_on_one {
             self.promise.secure_with_all_stores();
         }
     }

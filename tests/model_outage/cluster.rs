@@ -51,7 +51,7 @@ pub(super) struct Cluster {
 
 impl Step {
     /// Whether the cluster takes this step by itself when nothing fails.
-    pub(super) fn is_calm(self) -> bool {
+    pub(super) fn is_fault_free(self) -> bool {
         !matches!(self, Self::Accept | Self::Crash(_) | Self::PowerLoss)
     }
 }
@@ -302,9 +302,9 @@ impl Cluster {
                     next.give_up_outage(outage.since);
                 }
             } else if self.is_durable(view) {
-                let mut rest = outage.clone();
-                rest.absent.retain(|it| !is_witness(it));
-                next.continue_outage(outage.since, rest.narrowed());
+                let mut remainder = outage.clone();
+                remainder.absent.retain(|it| !is_witness(it));
+                next.continue_outage(outage.since, remainder.narrowed());
             }
         }
         (next.recovery != view.recovery).then_some(next)

@@ -224,9 +224,9 @@ pub(super) fn each(places: Places) -> impl Iterator<Item = Place> + Clone {
 
 /// The nodes of these names.
 pub(super) const fn named(names: &str) -> Places {
-    let (mut places, mut rest) = (0, names.as_bytes());
-    while let [name, others @ ..] = rest {
-        (places, rest) = (places | bit((*name - b'a') as Place), others);
+    let (mut places, mut remainder) = (0, names.as_bytes());
+    while let [name, others @ ..] = remainder {
+        (places, remainder) = (places | bit((*name - b'a') as Place), others);
     }
     places
 }

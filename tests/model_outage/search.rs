@@ -165,8 +165,11 @@ impl<'a> Graph<'a> {
         let mut has_grown = true;
         while std::mem::take(&mut has_grown) {
             for (from, moment) in self.moments.iter().enumerate().rev() {
-                let mut calm = moment.steps.iter().filter(|(step, ..)| step.is_calm());
-                if !can_serve[from] && calm.any(|(_, to, _)| can_serve[*to as usize]) {
+                let mut fault_free = moment
+                    .steps
+                    .iter()
+                    .filter(|(step, ..)| step.is_fault_free());
+                if !can_serve[from] && fault_free.any(|(_, to, _)| can_serve[*to as usize]) {
                     (can_serve[from], has_grown) = (true, true);
                 }
             }

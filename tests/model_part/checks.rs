@@ -4,7 +4,7 @@
 use stateright::{Model, Property};
 
 use super::node::{Node, Waiter};
-use super::server::{Call, ROUND, RUNG};
+use super::server::{Call, FIRED, ROUND};
 use super::world::{Action, Cfg, World};
 use crate::model::net::{KEY, Set, bit, has, index};
 
@@ -18,7 +18,7 @@ pub const LEASED: &str = "only a node with a lease sends to another actor";
 pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
 pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
 pub const ONCE: &str = "no call and no timer changes the state twice";
-pub const RINGS: &str = "after quiet time, a timer in the state has fired";
+pub const FIRES: &str = "after quiet time, a timer in the state has fired";
 pub const TOLD: &str = "after quiet time, a watcher knows the last change";
 pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
 
@@ -26,9 +26,9 @@ pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is g
 pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
 pub const HANDLER_WAITS: &str = "a handler waits for the backup";
 pub const HANDLER_LEAVES: &str = "a handler waits at a node that leaves";
-pub const RINGS_TWICE: &str = "two calls of the timer are under way";
-pub const RINGS_AT_REST: &str = "the timer calls a passivated actor";
-pub const RINGS_AS_SUSPECT: &str = "the call of the timer is on probation";
+pub const FIRES_TWICE: &str = "two calls of the timer are under way";
+pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
+pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
 pub const TOLD_AFAR: &str = "a watcher on another node knows of all calls";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
 pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
@@ -60,20 +60,20 @@ impl Model for Cfg {
 pub fn invariants() -> Vec<Property<Cfg>> {
     let always = Property::<Cfg>::always;
     vec![
-        always(UNBROKEN, |_, w| !w.books.is_broken),
-        always(REPLY_KEPT, |_, w| is_kept(w, w.books.replied)),
-        always(HEARD_KEPT, |_, w| is_kept(w, w.books.heard)),
-        always(LEASED, |_, w| !w.books.is_unleased),
+        always(UNBROKEN, |_, w| !w.ledger.is_broken),
+        always(REPLY_KEPT, |_, w| is_kept(w, w.ledger.replied)),
+        always(HEARD_KEPT, |_, w| is_kept(w, w.ledger.heard)),
+        always(LEASED, |_, w| !w.ledger.is_unleased),
         always(IN_ORDER, |_, w| {
-            w.books.casts.is_sorted_by(|a, b| a != b && a.within(*b))
+            w.ledger.casts.is_sorted_by(|a, b| a != b && a.within(*b))
         }),
         always(ALL_CAST, |_, w| w.epoch > 1 || !lacks_casts(w)),
         always(ONCE, |_, w| !w.state().has_duplicate()),
-        always(RINGS, |_, w| {
+        always(FIRES, |_, w| {
             in_time(w, |w| {
                 let [one, two] =
                     [Call::AddAndSetTimer, Call::AddAndSetTimers].map(|call| applied(w, call));
-                [RUNG, ROUND].map(|op| usize::from(w.state().count(op))) == [one + two, two]
+                [FIRED, ROUND].map(|op| usize::from(w.state().count(op))) == [one + two, two]
             })
         }),
         always(TOLD, |_, w| {
@@ -97,7 +97,7 @@ fn cases() -> Vec<Property<Cfg>> {
     let sometimes = Property::<Cfg>::sometimes;
     vec![
         sometimes(CAST_OUTLIVES, |cfg, w| {
-            !w.books.casts.is_empty() && owners(w) == 0 && w.left.rests == cfg.rests
+            !w.ledger.casts.is_empty() && owners(w) == 0 && w.left.passivations == cfg.passivations
         }),
         sometimes(CAST_DROPPED, |_, w| lacks_casts(w)),
         sometimes(HANDLER_WAITS, |_, w| {
@@ -106,20 +106,20 @@ fn cases() -> Vec<Property<Cfg>> {
         sometimes(HANDLER_LEAVES, |_, w| {
             w.waits(Waiter::Handler, w.view.leaving)
         }),
-        sometimes(RINGS_TWICE, |_, w| {
+        sometimes(FIRES_TWICE, |_, w| {
             let waiters = w
                 .nodes(Set::MAX)
                 .flat_map(|(_, node)| node.waiters.values());
             waiters.filter(|waiter| **waiter == Waiter::Timer).count() > 1
         }),
-        sometimes(RINGS_AT_REST, |cfg, w| {
-            w.left.rests < cfg.rests
+        sometimes(FIRES_WHEN_PASSIVATED, |cfg, w| {
+            w.left.passivations < cfg.passivations
                 && w.waits(Waiter::Timer, w.view.members)
-                && w.state().count(RUNG) == 0
+                && w.state().count(FIRED) == 0
         }),
-        sometimes(RINGS_AS_SUSPECT, |_, w| {
+        sometimes(FIRES_ON_PROBATION, |_, w| {
             any_active(w, |node| {
-                node.waiters.is_empty() && node.shard.engine().has_suspects()
+                node.waiters.is_empty() && node.shard.engine().has_requests_on_probation()
             })
         }),
         sometimes(TOLD_AFAR, |cfg, w| {
@@ -145,7 +145,7 @@ fn in_time(w: &World, goal: impl Fn(&World) -> bool) -> bool {
     let mut w = w.clone();
     (0..QUIET_TICKS).any(|_| {
         w.pass_time();
-        goal(&w) && !w.books.is_broken
+        goal(&w) && !w.ledger.is_broken
     })
 }
 
@@ -163,7 +163,7 @@ fn applied(w: &World, call: Call) -> usize {
 
 /// Whether the world is quiet, and the state has a change whose cast was not sent.
 fn lacks_casts(w: &World) -> bool {
-    w.is_quiet() && w.books.casts.len() < applied(w, Call::AddAndCast)
+    w.is_quiet() && w.ledger.casts.len() < applied(w, Call::AddAndCast)
 }
 
 /// The members that own the actor.

@@ -113,10 +113,10 @@ impl Node {
     }
 
     /// Offers the actor for passivation. The shard decides.
-    pub fn rest(&mut self) {
+    pub fn passivate(&mut self) {
         if let Some(server) = &self.server {
             let (key, gen_, words) = (KEY.clone(), server.gen_, server.last_words());
-            self.handle(Input::Rest { key, gen_, words });
+            self.handle(Input::Passivate { key, gen_, words });
         }
     }
 
@@ -173,7 +173,7 @@ impl Node {
                 let request = requests::watch(&id(self.me).name);
                 inputs.push_back(self.call_of(Waiter::Watcher, request));
             } else if self.shard.next_deadline() == Deadline::Now {
-                self.handle(Input::Heal);
+                self.handle(Input::Repair);
             } else {
                 return said;
             }
@@ -208,7 +208,7 @@ impl Node {
             }
             // The handler has ended with its actor.
             Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
-            Effect::Progress(epoch, Progress::Complete) => return Some(Input::Calm(epoch)),
+            Effect::Progress(epoch, Progress::Complete) => return Some(Input::Synced(epoch)),
             Effect::Broken(_)
             | Effect::Refused { .. }
             | Effect::CastsDropped(_)

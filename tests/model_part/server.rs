@@ -9,7 +9,7 @@ use statekeeper::protocol::engine::{Ran, Request};
 use statekeeper::protocol::part::{
     Backup, Cast, Change, Failure, Input, LastWords, Retry, TimerChange, requests,
 };
-use statekeeper::protocol::ring::RING_LEN;
+use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::snapshot::Timer;
 use statekeeper::protocol::types::{Epoch, Key, Kind};
 
@@ -19,7 +19,7 @@ use crate::model::net::{KEY, Val};
 pub const DUE_MS: u64 = 1_000;
 
 /// The operation that the timer's call counts.
-pub const RUNG: u8 = 7;
+pub const FIRED: u8 = 7;
 
 /// The operation that the repeating timer counts. Its first round fails; the second one counts, and
 /// cancels the timer.
@@ -72,7 +72,7 @@ impl Server {
         Self {
             gen_,
             queue: VecDeque::new(),
-            backup: backup.for_checks(RING_LEN as u8, planted),
+            backup: backup.for_checks(DEDUP_WINDOW_LEN as u8, planted),
             waiting: None,
         }
     }
@@ -98,7 +98,7 @@ impl Server {
                 Retry::CarriedOut | Retry::Failed | Retry::Unknown => Ran::Unknown,
             })
         } else if requests::time_of(request.call()).is_some() {
-            return Some(self.ring(&request));
+            return Some(self.fire(&request));
         } else if requests::watcher(&request).is_some() {
             self.reply(&request, None, Vec::new())
         } else {
@@ -133,11 +133,11 @@ impl Server {
                         ..Timer::new(DUE_MS - 1, DUE_MS, Blob::from(&[op]))
                     })
                 };
-                let timers = [("once", RUNG, 0), ("rounds", ROUND, DUE_MS)].map(set);
+                let timers = [("once", FIRED, 0), ("rounds", ROUND, DUE_MS)].map(set);
                 vec![self.reply(&request, Some(op), timers.into())]
             }
             Call::AddAndSetTimer => {
-                let timer = Timer::new(DUE_MS, DUE_MS, Blob::from(&[RUNG]));
+                let timer = Timer::new(DUE_MS, DUE_MS, Blob::from(&[FIRED]));
                 vec![self.reply(&request, Some(op), vec![TimerChange::Set(timer)])]
             }
             Call::Tell => {
@@ -153,7 +153,7 @@ impl Server {
         }
     }
 
-    fn ring(&mut self, request: &Request) -> Vec<Input> {
+    fn fire(&mut self, request: &Request) -> Vec<Input> {
         let Some(timer) = self.backup.due_timer(request).cloned() else {
             return vec![self.reply(request, None, Vec::new())];
         };
@@ -170,7 +170,7 @@ impl Server {
         // A timer that a planted defect keeps would fire for ever.
         let next = self
             .backup
-            .next_ring(request)
+            .next_timer_request(request)
             .filter(|_| !self.state().has_duplicate());
         let next = next.map(|next| self.cast(KEY.clone(), next));
         [ran].into_iter().chain(next).collect()

@@ -41,7 +41,7 @@ pub struct Cfg {
     /// How many nodes begin to watch the actor.
     pub watchers: u8,
     /// How often the actor is passivated.
-    pub rests: u8,
+    pub passivations: u8,
     /// How often the actor is killed while its node lives.
     pub kills: u8,
     /// How often the actor's node is without a lease for a while.
@@ -64,7 +64,7 @@ pub enum Action {
     DeliverAll,
     Call(u8),
     Watch(u8),
-    Rest(u8),
+    Passivate(u8),
     Kill(u8),
     Lapse(u8),
     Lease(u8),
@@ -93,7 +93,7 @@ impl<T> Hash for Shared<T> {
 
 /// The ledger of what the nodes have made observable.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Books {
+pub struct Ledger {
     /// The changes in replies.
     pub replied: Set,
     /// The changes that the other actor has observed.
@@ -114,7 +114,7 @@ pub struct World {
     /// The last view that was decided.
     pub view: Membership,
     pub epoch: u8,
-    pub books: Books,
+    pub ledger: Ledger,
     nodes: BTreeMap<u8, Shared<Node>>,
     /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
     /// sending.
@@ -145,7 +145,7 @@ impl World {
             called: 0,
             view,
             epoch: 1,
-            books: Books::default(),
+            ledger: Ledger::default(),
             nodes: iter(ALL).map(node).collect(),
             mail: Vec::new(),
             now_ms: 0,
@@ -210,7 +210,7 @@ impl World {
             let all = [
                 (Action::Call(n), serves && may_call),
                 (Action::Watch(n), serves && may_begin && may_watch),
-                (Action::Rest(n), has_server && left.rests > 0),
+                (Action::Passivate(n), has_server && left.passivations > 0),
                 (Action::Kill(n), has_server && left.kills > 0),
                 (Action::Lapse(n), has_server && left.lapses > 0),
                 (Action::Lease(n), is_member && !node.is_leased),
@@ -246,11 +246,11 @@ impl World {
                 self.left.watchers -= 1;
                 self.step(n, |node| node.watcher = Some(Watcher::default()));
             }
-            Action::Rest(n) => {
-                let rests = |w: &Self| w.nodes[&n].1.shard.engine().rests() as u8;
-                let before = rests(self);
-                self.step(n, Node::rest);
-                self.left.rests -= rests(self) - before;
+            Action::Passivate(n) => {
+                let passivations = |w: &Self| w.nodes[&n].1.shard.engine().passivations() as u8;
+                let before = passivations(self);
+                self.step(n, Node::passivate);
+                self.left.passivations -= passivations(self) - before;
             }
             Action::Kill(n) => {
                 self.left.kills -= 1;
@@ -324,7 +324,7 @@ impl World {
         let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
         event(&mut node);
         for said in node.work(self.left.calls) {
-            self.books.record(said, node.is_leased);
+            self.ledger.record(said, node.is_leased);
         }
         while let Some((to, frame)) = node.next_frame() {
             if self.nodes.contains_key(&to) {
@@ -336,7 +336,7 @@ impl World {
     }
 }
 
-impl Books {
+impl Ledger {
     fn record(&mut self, said: Said, is_leased: bool) {
         if let Said::Cast(state) = said {
             self.casts.push(state);

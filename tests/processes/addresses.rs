@@ -117,7 +117,7 @@ fn publish(at: SocketAddr, inside: SocketAddr) -> Arc<AtomicUsize> {
 
 #[test]
 fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let outside = cluster.sandbox.addr(31_501);
     let a = cluster.spec("a");
     let connections = publish(outside, a.listen.expect("an address"));

@@ -34,7 +34,7 @@ fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
 
 #[test]
 fn one_command_prints_its_answer_and_ends_with_its_status() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let reward = eval(&cluster.sandbox, "a", "reward_player player1 5");
     assert_eq!(
         (reward.code, reward.stdout.as_str()),
@@ -60,7 +60,7 @@ fn one_command_prints_its_answer_and_ends_with_its_status() {
 
 #[test]
 fn a_node_that_does_not_run_is_named_with_those_that_do() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     cluster.add("a");
     let nobody = eval(&cluster.sandbox, "nobody", "view");
     assert_eq!(
@@ -78,7 +78,7 @@ fn a_node_that_does_not_run_is_named_with_those_that_do() {
 
 #[test]
 fn the_socket_is_its_users_alone_and_goes_with_the_node() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let a = cluster.add("a");
     let socket = sockets(&cluster.sandbox).pop().expect("a socket");
     let mode = fs::metadata(&socket)
@@ -123,7 +123,7 @@ fn a_suspended_node_can_be_asked_what_it_waits_for() {
 
 #[test]
 fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("a");
     let silent = eval(&cluster.sandbox, "a", "reward_player player1 1");

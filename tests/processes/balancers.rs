@@ -80,7 +80,7 @@ fn with_nodes(kind: Kind, story: fn(Kind, &Cluster)) {
         }
     }
     // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let spec = |name| with_door(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
     let nodes = cluster.add_all(NODES.map(spec));
     for other in &NODES[1..] {

@@ -14,7 +14,7 @@ fn play(test: &str, level: &str) {
         return;
     }
     let envs = [("RUST_LOG", OsStr::new(level))];
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let mut readers: Vec<PipeReader> = Vec::new();
     let mut nodes = ["a", "b", "c"].map(|name| {
         let (reader, log) = pipe().expect("a pipe");

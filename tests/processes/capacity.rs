@@ -21,7 +21,7 @@ fn counter(lines: &[String], name: &str) -> u64 {
 /// Creates all players on `a`, and calls them through all nodes while `watch` runs.
 fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     let options = |spec: Spec| spec.option("--rebalance-after", rebalance_after);
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, options);
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, options);
     let (a, players) = (cluster.node("a"), load::players("busy", 60));
     for player in &players {
         assert_eq!(a.reward(player, 0), "0");
@@ -54,7 +54,7 @@ fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
 
 #[test]
 fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let spec = Spec::new("--cluster=2").option("--memory-max", "512M");
     let node = Node::start(&cluster.sandbox, spec);
     assert_eq!(node.reward("ann", 5), "5");
@@ -71,7 +71,7 @@ fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() 
 
 #[test]
 fn one_node_makes_the_cluster_refuse_growth_that_a_failover_would_have_no_room_for() {
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| {
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
         let spec = spec.option("--memory-max", "64M").flag("--no-disk");
         match spec.short() {
             "c" => spec.flag("--reserve-for-failover"),
@@ -93,7 +93,7 @@ fn one_node_makes_the_cluster_refuse_growth_that_a_failover_would_have_no_room_f
 
 #[test]
 fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
-    let cluster = Cluster::calm(3);
+    let cluster = Cluster::lenient(3);
     let a = cluster.node("a");
     import_large(&cluster, &["large".to_owned()], 3_500_000);
     let is_raised = |line: &String| line.starts_with("state_near_limit");
@@ -129,8 +129,10 @@ fn only_the_command_moves_players(rebalance_after: &str) {
     with_one_busy_node(rebalance_after, |cluster| {
         let (a, began) = (cluster.node("a"), Instant::now());
         // By default the players would move after 30 s.
-        let calm = Duration::from_secs(at_depth(0, 35, 35));
-        wait_until("the default time is over", || began.elapsed() >= calm);
+        let default_delay = Duration::from_secs(at_depth(0, 35, 35));
+        wait_until("the default time is over", || {
+            began.elapsed() >= default_delay
+        });
         wait_until("all players are busy", || {
             counter(&a.lines("counters"), "busy") == 60
         });

@@ -23,7 +23,7 @@ struct Clocks {
 
 impl Clocks {
     fn new(test: &'static str) -> Self {
-        let sandbox = Sandbox::calm();
+        let sandbox = Sandbox::lenient();
         let library = sandbox.path("clock.so");
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);

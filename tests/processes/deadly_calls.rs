@@ -37,7 +37,7 @@ enum Call {
     Abort(ReplyTo<u64>),
     /// Recurses a moment later, in a timer, when no caller waits for a reply.
     SetTimer(ReplyTo<u64>),
-    Ring,
+    Fire,
     /// Returns the process id.
     Pid(ReplyTo<i32>),
     Hang(ReplyTo<u64>),
@@ -69,10 +69,10 @@ impl GenServer for Sum {
             // What a panic does under `panic = "abort"`.
             Call::Abort(_) => std::process::abort(),
             Call::SetTimer(to) => {
-                cx.send_after(Duration::from_millis(1), Call::Ring)?;
+                cx.send_after(Duration::from_millis(1), Call::Fire)?;
                 to.reply(sum)
             }
-            Call::Ring => {
+            Call::Fire => {
                 endless(*sum);
                 Ok(Answer::NONE)
             }

@@ -39,8 +39,8 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (Killed, S
     let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
     let line = wait_for("the program tells the line to type", || {
         let log = sandbox.log("cluster");
-        let (_, rest) = log.split_once("from Erlang: start 'erl -sname shell', and type: ")?;
-        Some(rest.split_once(".\n")?.0.to_owned())
+        let (_, tail) = log.split_once("from Erlang: start 'erl -sname shell', and type: ")?;
+        Some(tail.split_once(".\n")?.0.to_owned())
     });
     (cluster, line)
 }
@@ -48,7 +48,7 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (Killed, S
 #[test]
 fn the_erlang_session_of_the_readme_holds_line_by_line() {
     let Some(epmd) = Epmd::start() else { return };
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     // There is no cookie yet: the shell creates it.
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &[]);
     let host = line.split(['@', '\'']).nth(2).expect("a host");
@@ -65,8 +65,8 @@ fn the_erlang_session_of_the_readme_holds_line_by_line() {
     erl.args(["-sname", "shell"]);
     let ended = run(erl, &(typed.join("\n") + "\n"));
     // Without a terminal there is no echo.
-    let shown = typed.iter().fold(session.clone(), |rest, line| {
-        rest.replacen(&format!("{line}\n"), "", 1)
+    let shown = typed.iter().fold(session.clone(), |remainder, line| {
+        remainder.replacen(&format!("{line}\n"), "", 1)
     });
     let words = |text: &str| text.replace(char::is_whitespace, "");
     assert!(
@@ -78,7 +78,7 @@ fn the_erlang_session_of_the_readme_holds_line_by_line() {
 #[test]
 fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get() {
     let Some(epmd) = Epmd::start() else { return };
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     write_cookie(&sandbox.path("home/it's \"ä\""), "ANOTHER ONE \r\n");
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &["--erlang-cookie-file", "it's \"ä\""]);
     assert!(!line.contains("ANOTHER"), "{line}");
@@ -96,7 +96,7 @@ fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get
 #[test]
 fn the_interface_answers_as_in_erlang_on_any_node() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("I = fun(N, F, Args) -> rpc:call(N, interface, F, Args) end, I(A, cluster, []) =:= [A, B, C]", "true"),
@@ -137,7 +137,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
     let Some(epmd) = Epmd::start().filter(|_| has("elixir")) else {
         return;
     };
-    let cluster = Cluster::start_with(Sandbox::calm(), 2, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| with_door(&epmd, spec));
     let script = r#"players = {:player, :"a@#{node() |> to_string() |> String.split("@") |> List.last()}"}
         IO.inspect(GenServer.call(players, {"player1", {:reward, 5}}, :infinity))
         GenServer.call(players, {"player1", {:reward, :a}}, :infinity)"#;
@@ -154,7 +154,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
 #[test]
 fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it_is_back() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("rpc:call(B, interface, reward_player, [ann, 5])", "5"),
@@ -173,7 +173,7 @@ fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it
 #[test]
 fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_has_not() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
     let casts = "[gen_server:cast({player, A}, {ann, {reward, 1}}) || _ <- lists:seq(1, 500)], net_adm:ping(A)";
     assert_eq!(shell(&epmd, &cluster.sandbox).ask(casts), "pong");
     let a = cluster.take("a");
@@ -182,7 +182,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
     let log = cluster.sandbox.log("a");
     let given_up = log
         .split_once("has closed before ")
-        .map(|(_, rest)| rest.split(' ').next());
+        .map(|(_, tail)| tail.split(' ').next());
     let given_up: i64 = given_up
         .flatten()
         .map_or(0, |it| it.parse().expect("a count"));
@@ -195,7 +195,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
 fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     let Some(epmd) = Epmd::start() else { return };
     let options = |spec| with_door(&epmd, spec).option("--call-timeout", "500");
-    let cluster = Cluster::start_with(Sandbox::calm(), 2, options);
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, options);
     let mut shell = shell(&epmd, &cluster.sandbox);
     let reward = "rpc:call(A, interface, reward_player, [ann, 5, first])";
     assert_eq!(shell.ask("net_adm:ping(A)"), "pong");
@@ -221,7 +221,7 @@ fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
 
 #[test]
 fn there_is_no_door_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let start = |options: &[&str]| {
         let mut command = sandbox.command(PROGRAM);
         command.args(["a", "--log", "info"]).args(options);
@@ -267,10 +267,10 @@ except ConnectionError:
         Err(reason) => return skipped("the Erlang listener from another machine", &reason),
     };
     let log = cluster.sandbox.log("a");
-    let (_, rest) = log
+    let (_, tail) = log
         .split_once("the door for Erlang listens on ")
         .expect("its address");
-    let addr = rest.split_whitespace().next().expect("its address");
+    let addr = tail.split_whitespace().next().expect("its address");
     for (machine, answer) in [("a", "sok\n"), ("b", "\n")] {
         let mut python = namespaces::enter(&machines.file(machine), "python3");
         python.args(["-c", HANDSHAKE, addr]);

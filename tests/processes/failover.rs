@@ -266,12 +266,12 @@ fn a_node_whose_clock_went_back_comes_back_all_the_same() {
     let record = cluster.sandbox.record("b");
     let future = |text: &str, years: u64| {
         let words: Vec<&str> = text.splitn(4, ' ').collect();
-        let [pid, addr, began, rest] = words[..] else {
+        let [pid, addr, began, tail] = words[..] else {
             panic!("a record is {words:?}")
         };
         let began: u64 = began.parse().expect("microseconds");
         let began = began + years * 365 * 24 * 60 * 60 * 1_000_000;
-        format!("{pid} {addr} {began} {rest}")
+        format!("{pid} {addr} {began} {tail}")
     };
     // One incarnation from far in the future, and one so late that no node accepts it, including
     // this one.

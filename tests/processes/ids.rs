@@ -58,11 +58,11 @@ fn a_node_whose_clock_was_wrong_by_decades_is_answered_again() {
         let dead = cluster.kill9("c");
         let text = fs::read_to_string(&record).expect("its record");
         let words: Vec<&str> = text.splitn(4, ' ').collect();
-        let [pid, addr, incarnation, rest] = words[..] else {
+        let [pid, addr, incarnation, tail] = words[..] else {
             panic!("a record is {words:?}")
         };
         let incarnation = incarnation.parse::<u64>().expect("microseconds") + years * YEAR;
-        fs::write(&record, format!("{pid} {addr} {incarnation} {rest}")).expect("a changed record");
+        fs::write(&record, format!("{pid} {addr} {incarnation} {tail}")).expect("a changed record");
         let c = cluster.restart(&dead);
         cluster.wait_serving();
         // The player compares the request ids that this node issues across all its incarnations.

@@ -31,7 +31,7 @@ fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
 
 #[test]
 fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let cluster = typed(
         &sandbox,
         "statekeeper --cluster 3",
@@ -51,7 +51,7 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
 
 #[test]
 fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_process() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     for (given, used) in [(None, "-1"), (Some("0"), "0")] {
         let mut node = sandbox.command(PROGRAM);
         node.args(["a", "--no-shell"])
@@ -75,7 +75,7 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
 
 #[test]
 fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let copy = sandbox.path("copy");
     let line = format!(
         "cp {PROGRAM} {0}; exec 3<{0}; rm {0}; exec /proc/self/fd/3 a",

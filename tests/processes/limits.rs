@@ -16,7 +16,7 @@ fn run_after(sandbox: &Sandbox, step: &str, arguments: &[&str]) -> Ended {
 
 #[test]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
     // The container's cgroup has no limit, but its parent has one.
     fs::create_dir_all(system.join("pod/app")).expect("a directory");
@@ -49,7 +49,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
 
 #[test]
 fn a_node_that_may_open_too_few_files_says_so_and_does_not_start() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let mut command = sandbox.isolate(Command::new("sh"));
     command.args(["-c", "ulimit -n 16 && exec \"$0\" \"$@\"", PROGRAM, "a"]);
     let ended = run(command, "");

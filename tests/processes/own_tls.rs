@@ -30,7 +30,7 @@ pub(super) fn hello() -> String {
 
 /// Asserts that both nodes of a serving cluster report `expected` for their own TLS.
 fn check(test: &str, expected: &str) {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let envs = [("RUST_LOG", OsStr::new("info"))];
     let start = |name| Logging::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
     for node in &mut [start("a"), start("b")] {

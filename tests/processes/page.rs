@@ -32,7 +32,7 @@ fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     if Command::new("chromium").arg("--version").output().is_err() {
         return skipped("the page", "there is no 'chromium' on the PATH");
     }
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let (cluster, address) = start_cluster(&sandbox);
     let mut browser = Browser::open(&sandbox, &address);
     browser.wait(STATES, json!(["serving", "serving", "serving"]));

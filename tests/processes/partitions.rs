@@ -89,7 +89,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
             "{refused}"
         );
         healed = Some(Instant::now());
-        machines.heal("a");
+        machines.plug_in("a");
         cluster.wait_serving();
         load.wait_acknowledged(50, |reward| reward.node == "a");
     });
@@ -158,7 +158,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
         }
         let cluster_id = cluster.node("a").view().cluster;
         for name in names {
-            machines.heal(name);
+            machines.plug_in(name);
         }
         cluster.wait_serving();
         assert_eq!(cluster.node("a").view().cluster, cluster_id);

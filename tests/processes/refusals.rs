@@ -10,7 +10,7 @@ use crate::support::{wait_for, wait_until};
 
 #[test]
 fn a_bad_name_is_refused() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let a = cluster.node("a");
     let longest = "x".repeat(255);
     for name in [
@@ -41,7 +41,7 @@ fn a_bad_name_is_refused() {
 
 #[test]
 fn a_total_out_of_range_is_refused_and_unchanged() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));
     for beyond in [
         "9223372036854775808",
@@ -73,7 +73,7 @@ fn a_total_out_of_range_is_refused_and_unchanged() {
 
 #[test]
 fn a_command_that_cannot_be_understood_is_explained() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let a = cluster.add("a");
     for (line, expected) in [
         ("rewrd_player player1 5", "'help' lists all"),
@@ -109,7 +109,7 @@ fn a_command_that_cannot_be_understood_is_explained() {
 
 #[test]
 fn two_established_clusters_refuse_each_other_and_go_on() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
     assert_eq!(cluster.node("a").ask("connect b"), "true");
     assert_eq!(cluster.node("c").ask("connect d"), "true");
@@ -132,7 +132,7 @@ fn two_established_clusters_refuse_each_other_and_go_on() {
 
 #[test]
 fn a_node_cannot_be_connected_to_itself() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let a = cluster.add("a");
     let addr = a.addr();
     for peer in ["a".to_owned(), format!("a@{addr}"), format!("b@{addr}")] {
@@ -147,7 +147,7 @@ fn a_node_cannot_be_connected_to_itself() {
 
 #[test]
 fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let a = cluster.node("a");
     assert_eq!(a.ask("reward_player player1 5\r"), "5");
     let mut child = cluster.sandbox.command(PROGRAM);
@@ -172,7 +172,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
 
 #[test]
 fn a_node_whose_reader_has_gone_leaves() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut command = cluster.sandbox.command(PROGRAM);
     command
         .args(["c", "--connect", "a"])

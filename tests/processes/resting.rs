@@ -11,17 +11,17 @@ fn drowsy(sandbox: Sandbox) -> Cluster {
 }
 
 /// The nodes that hold the records of a passivated player. None if it is not passivated.
-fn at_rest(node: &Node, player: &str) -> Option<Vec<String>> {
+fn keepers_if_passivated(node: &Node, player: &str) -> Option<Vec<String>> {
     let line = node.ask(&format!("whereis {player}"));
-    let rest = line.strip_prefix("node (at rest) keeper ")?;
-    let (keepers, _) = rest.split_once(" version ")?;
+    let tail = line.strip_prefix("node (at rest) keeper ")?;
+    let (keepers, _) = tail.split_once(" version ")?;
     let names = keepers.split([' ', ',']).filter(|name| !name.is_empty());
     Some(names.map(|name| short(name).to_owned()).collect())
 }
 
 #[test]
-fn an_idle_player_rests_in_two_records_and_wakes_where_it_is_asked() {
-    let cluster = drowsy(Sandbox::calm());
+fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_called() {
+    let cluster = drowsy(Sandbox::lenient());
     let (a, c) = (cluster.node("a"), cluster.node("c"));
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         assert_eq!(a.reward(&player, 5 + number), (5 + number).to_string());
@@ -29,7 +29,7 @@ fn an_idle_player_rests_in_two_records_and_wakes_where_it_is_asked() {
     wait_until("no player is active", || a.local_players().is_empty());
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         let keepers = wait_for("its home knows that it is passivated", || {
-            at_rest(&c, &player)
+            keepers_if_passivated(&c, &player)
         });
         assert_eq!(keepers.len(), 2, "{player} is kept by {keepers:?}");
         assert_eq!(c.reward(&player, 1), (6 + number).to_string());
@@ -43,7 +43,7 @@ fn an_idle_player_rests_in_two_records_and_wakes_where_it_is_asked() {
 }
 
 #[test]
-fn a_player_at_rest_survives_the_loss_of_either_of_its_nodes() {
+fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
     for lost in 0..2 {
         let cluster = drowsy(Sandbox::new());
         let a = cluster.node("a");
@@ -52,7 +52,9 @@ fn a_player_at_rest_survives_the_loss_of_either_of_its_nodes() {
             assert_eq!(a.reward(player, 5), "5");
         }
         let keepers = wait_for("all are passivated", || {
-            let resting = players.iter().map(|player| at_rest(&a, player));
+            let resting = players
+                .iter()
+                .map(|player| keepers_if_passivated(&a, player));
             resting.collect::<Option<Vec<_>>>()
         });
         let victim = &keepers[0][lost];
@@ -78,8 +80,8 @@ fn a_player_at_rest_survives_the_loss_of_either_of_its_nodes() {
 }
 
 #[test]
-fn where_too_many_players_are_awake_some_rest_and_new_ones_are_refused_where_too_many_are() {
-    let cluster = Cluster::start_with(Sandbox::calm(), 2, |spec| {
+fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| {
         let spec = spec.option("--awake-max", "40");
         spec.option("--players-max", "400")
     });
@@ -106,7 +108,7 @@ fn where_too_many_players_are_awake_some_rest_and_new_ones_are_refused_where_too
 /// Each player leaves a record of its first request, which failed.
 #[test]
 fn players_that_only_ever_crashed_are_too_many_at_some_time_as_well() {
-    let cluster = Cluster::start_with(Sandbox::calm(), 2, |spec| {
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| {
         spec.option("--players-max", "100")
     });
     let a = cluster.node("a");

@@ -9,7 +9,7 @@ use crate::support::sandbox::{PROGRAM, Sandbox};
 
 #[test]
 fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let script = |input: &str| cluster.sandbox.run(&["c", "--connect", "a"], input);
     let good = script("reward_player player1 5\n# a comment\n\nlocal_players\n");
     assert_eq!(
@@ -35,7 +35,7 @@ fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
 
 #[test]
 fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let lines = "\u{feff}reward_player a 1\n\n# x\nwhereis nobody\nreward_player c\n";
     let script = |option: &[&str]| {
         let arguments = [&["--remsh", "a"], option].concat();
@@ -60,7 +60,7 @@ fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
 
 #[test]
 fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let input = sandbox.path("input");
     std::fs::write(&input, "nodes\n").expect("an input");
     let full = OpenOptions::new()

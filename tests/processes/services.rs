@@ -36,7 +36,7 @@ fn terminate(service: &mut Killed) -> Option<i32> {
 
 #[test]
 fn a_node_without_any_input_is_a_service() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut service = start(&cluster.sandbox, "c", |command| {
         command.args(["--connect", "a"]);
     });
@@ -48,7 +48,7 @@ fn a_node_without_any_input_is_a_service() {
 
 #[test]
 fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let socket = cluster.sandbox.path("notify");
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
     systemd.set_read_timeout(Some(PATIENCE)).expect("a time");
@@ -74,7 +74,7 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
 
 #[test]
 fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let socket = sandbox.path("notify");
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
     systemd.set_read_timeout(Some(PATIENCE)).expect("a time");

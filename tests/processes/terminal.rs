@@ -79,17 +79,17 @@ impl Terminal {
 
     /// Waits for the process to exit, and returns its exit code.
     fn end(mut self) -> i32 {
-        let rest = self.session.exp_eof().expect("the end of the output");
+        let output = self.session.exp_eof().expect("the end of the output");
         match self.session.process().wait() {
             Ok(rexpect::process::WaitStatus::Exited(_, code)) => code,
-            other => panic!("{other:?} after {rest}"),
+            other => panic!("{other:?} after {output}"),
         }
     }
 }
 
 #[test]
 fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.line("connect a");
@@ -118,7 +118,7 @@ fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
 
 #[test]
 fn the_shell_completes_commands_and_players() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.line("reward_player scrooge 5");
@@ -142,7 +142,7 @@ fn the_shell_completes_commands_and_players() {
 
 #[test]
 fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.keys("reward_player player1 5");
@@ -168,7 +168,7 @@ fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
 
 #[test]
 fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.keys("reward_player player1 5\rreward_player player1 6\rreward_player player1 7\r");
@@ -182,7 +182,7 @@ fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
 
 #[test]
 fn the_history_lasts_across_starts() {
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.line("help forget");
@@ -236,7 +236,7 @@ fn a_suspended_node_says_so_at_the_prompt() {
 
 #[test]
 fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut spec = cluster.spec("c").option("--connect", "a");
     spec.options.push("--no-shell".to_owned());
     let service = cluster.add_as(spec);
@@ -286,7 +286,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
 
 #[test]
 fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let start = |options: &[&str], nodes: &str, end: &str| {
         let mut terminal = Terminal::start(&cluster.sandbox, "t", options);
         terminal.prompt(1);
@@ -304,7 +304,7 @@ fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
 
 #[test]
 fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
-    let cluster = Cluster::calm(2);
+    let cluster = Cluster::lenient(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.line("reward_player player1 a");

@@ -110,7 +110,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
         module_path!(),
         "::threads_that_a_handler_blocks_do_not_look_like_a_lost_network"
     );
-    let sandbox = Sandbox::calm();
+    let sandbox = Sandbox::lenient();
     let envs = [
         ("RUST_LOG", OsStr::new("info")),
         ("TOKIO_WORKER_THREADS", OsStr::new("1")),

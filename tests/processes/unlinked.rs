@@ -126,7 +126,7 @@ fn refusals(node: &Node) -> u64 {
 #[test]
 fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_node() {
     let listed = |spec: crate::support::node::Spec| spec.option("--connect", "a,b,c");
-    let cluster = Cluster::start_with(Sandbox::calm(), 3, listed);
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
     let a = cluster.take("a");
     a.signal(Signal::SIGTERM);
     a.wait_for_end();

@@ -47,7 +47,7 @@ fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
 
 /// Two serving nodes. The first one has the HTTP API.
 fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let first = options(
         &cluster.sandbox,
         with_door(&cluster.sandbox, cluster.spec("a")),
@@ -60,7 +60,7 @@ fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
 
 #[test]
 fn a_cluster_opens_a_door_by_itself_and_its_lines_work() {
-    let cluster = Cluster::empty(Sandbox::calm());
+    let cluster = Cluster::empty(Sandbox::lenient());
     let sandbox = &cluster.sandbox;
     let node = Node::start(sandbox, Spec::new("--cluster=3"));
     let page = logged(sandbox, node.name(), "the page: http://");

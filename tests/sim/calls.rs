@@ -15,7 +15,7 @@ const CALL: u8 = 0;
 pub type OpId = u64;
 
 /// The operation that the timer of `op` executes. No client's ids get that high.
-pub fn ring_of(op: OpId) -> OpId {
+pub fn timer_op_of(op: OpId) -> OpId {
     1_000_000 + op
 }
 
@@ -141,7 +141,10 @@ pub enum Asked {
 impl Asked {
     /// Parses a request, even a quarantined one.
     pub fn of(request: &Request) -> Self {
-        match request.condemned().map_or(request.call(), |(_, call)| call) {
+        match request
+            .quarantined()
+            .map_or(request.call(), |(_, call)| call)
+        {
             [CALL, call @ ..] => Self::Call(decode(call)),
             other => requests::time_of(other).map_or(Self::Watch, |_| Self::Timer),
         }

@@ -13,19 +13,21 @@ const LOOK_MS: u64 = 200;
 impl Cluster {
     /// Records a fault, a new view or the end of a link.
     pub(super) fn disturb(&mut self) {
-        self.calm_since = None;
+        self.quiescent_since = None;
     }
 
     /// Records whether the cluster is quiescent, and if so checks the guarantees that hold then.
     pub(super) fn look(&mut self) {
-        self.calm_since = self.is_calm().then(|| self.calm_since.unwrap_or(self.now));
-        if let Some(since) = self.calm_since {
-            self.books.is_calm(since, self.now);
+        self.quiescent_since = self
+            .is_quiescent()
+            .then(|| self.quiescent_since.unwrap_or(self.now));
+        if let Some(since) = self.quiescent_since {
+            self.checker.is_quiescent(since, self.now);
         }
         self.after(LOOK_MS, Event::Look);
     }
 
-    fn is_calm(&self) -> bool {
+    fn is_quiescent(&self) -> bool {
         let is_well = |p: &Process| {
             let links = p.links.values().filter(|link| self.network.has(**link));
             p.paused_until < self.now
@@ -33,7 +35,9 @@ impl Cluster {
                 && p.leaving == Leaving::No
                 && links.count() + 1 == self.processes.len()
         };
-        self.network.is_calm(self.now) && self.processes.values().all(is_well) && self.is_healed()
+        self.network.is_quiescent(self.now)
+            && self.processes.values().all(is_well)
+            && self.is_healed()
     }
 
     /// Whether all processes are in one view, which has no other members, and all its copies are in

@@ -131,7 +131,7 @@ impl Cluster {
             }
             *begun += usize::from(is_remembered);
             let op = self.clients.op();
-            self.books.begin(op, at, is_read);
+            self.checker.begin(op, at, is_read);
             let has_id = !self.dice.percent(self.plan.anonymous) && self.plan.clients_retry();
             let id = (has_id && is_remembered).then_some(RequestId(op.into()));
             let call = Call {
@@ -173,9 +173,9 @@ impl Cluster {
         let turn = *begun % 4;
         let (deletes, is_read) = (turn == 3, [0, 2].contains(&turn));
         let op = self.clients.op();
-        self.books.begin(op, at, is_read);
+        self.checker.begin(op, at, is_read);
         if deletes {
-            self.books.deleted.begin(at);
+            self.checker.deleted.begin(at);
         }
         let call = Call {
             key: at,
@@ -238,7 +238,7 @@ impl Cluster {
     fn hint(&mut self, p: u64, key: &Key) -> Option<NodeId> {
         let shard = shard_of(key);
         let hint = self.processes[&p].shards[shard].shard.hint(key)?.clone();
-        if self.plan.has_quick_servers() && hints::is_owed(self.now, self.calm_since) {
+        if self.plan.has_quick_servers() && hints::is_owed(self.now, self.quiescent_since) {
             let named = self.processes.values().find(|it| *it.id() == hint);
             self.count(match named.map(|it| it.shards[shard].engine().owns(key)) {
                 Some(Some(_)) => "hints at the owner",
@@ -259,9 +259,9 @@ impl Cluster {
                 of.call.op,
                 of.hint.as_ref(),
                 self.now - PATIENCE,
-                self.calm_since,
+                self.quiescent_since,
             );
-            self.books.judge(verdict);
+            self.checker.judge(verdict);
         }
         let key = key(of.call.key);
         self.shard(of.process, shard_of(&key), Input::Cancel { key, token });
@@ -271,7 +271,7 @@ impl Cluster {
     /// The handler has failed: the operation is not applied, and no attempt of it will be.
     fn failed(&mut self, client: usize, counted: &Counted) {
         self.count("failures");
-        self.books.failed(counted);
+        self.checker.failed(counted);
         if let Some(current) = &mut self.clients.current[client] {
             current.maybe = false;
             // There is no retry.
@@ -283,7 +283,7 @@ impl Cluster {
     /// The actor has evicted its reply, and knows only whether the operation failed.
     fn forgotten(&mut self, client: usize, op: OpId, failed: bool) {
         self.count("replies forgotten");
-        if let Some(op) = self.books.ops.get_mut(&op) {
+        if let Some(op) = self.checker.ops.get_mut(&op) {
             op.end = if failed {
                 End::Refused
             } else {
@@ -310,7 +310,7 @@ impl Cluster {
             } else {
                 End::Refused
             };
-            if let Some(op) = self.books.ops.get_mut(&current.call.op) {
+            if let Some(op) = self.checker.ops.get_mut(&current.call.op) {
                 op.end = end;
             }
             self.clients.current[client] = None;
@@ -336,9 +336,9 @@ impl Cluster {
                 let counted = match Reply::read(reply) {
                     Reply::Counted(counted) => counted,
                     Reply::Bare { failed } => return self.forgotten(client, call.op, failed),
-                    Reply::Version(_) => return self.books.violate("a client gets a version"),
+                    Reply::Version(_) => return self.checker.violate("a client gets a version"),
                 };
-                self.books
+                self.checker
                     .watchers
                     .client_sees(call.key, counted.count, self.now);
                 self.log(|| {
@@ -348,7 +348,7 @@ impl Cluster {
                     )
                 });
                 if counted.op != call.op || counted.key != call.key {
-                    self.books.violate(format!(
+                    self.checker.violate(format!(
                         "operation {} gets the answer of {}",
                         call.op, counted.op
                     ));
@@ -358,10 +358,10 @@ impl Cluster {
                 }
                 self.count("answers");
                 if client < self.plan.clients {
-                    self.books.answered(call.op, &counted);
+                    self.checker.answered(call.op, &counted);
                 } else {
                     self.count("answers of mortals");
-                    self.books.mortal_answered(&call, &counted);
+                    self.checker.mortal_answered(&call, &counted);
                 }
                 self.clients.current[client] = None;
                 let pace = self.plan.client_pace;
@@ -378,7 +378,7 @@ impl Cluster {
                 self.go_on(client, false);
             }
             Answer::Unknown => self.go_on(client, true),
-            Answer::Condemned(_) => {
+            Answer::Quarantined(_) => {
                 self.count("quarantined by the last node");
                 if let Some(current) = &mut self.clients.current[client] {
                     // No attempt was executed, and there is no retry.
@@ -386,7 +386,7 @@ impl Cluster {
                 }
                 self.go_on(client, false);
             }
-            Answer::Elsewhere(_) => self.books.violate("a client is sent elsewhere"),
+            Answer::Elsewhere(_) => self.checker.violate("a client is sent elsewhere"),
         }
     }
 

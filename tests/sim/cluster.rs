@@ -22,7 +22,7 @@ use crate::support::dice::Dice;
 const BEGIN_MS: u64 = 1_700_000_000_000;
 
 /// The chance per tick, in percent, that an idle actor is passivated. Each run picks one.
-const RESTS: [u64; 4] = [0, 1, 5, 30];
+const PASSIVATION_PERCENTS: [u64; 4] = [0, 1, 5, 30];
 
 /// An event of the simulation.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ pub enum Mend {
     /// The operator forgets a node that may be running, but has lost its store.
     ForgetStore(NodeName),
     AcceptLoss(u64),
-    Calm,
+    SlowNetwork,
     Quick(u64),
 }
 
@@ -154,9 +154,9 @@ pub struct Cluster {
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
     pub faults: Faults,
-    pub books: Invariants,
+    pub checker: Invariants,
     /// Since when the cluster is quiescent.
-    pub calm_since: Option<u64>,
+    pub quiescent_since: Option<u64>,
     pub trace: Option<Vec<String>>,
     pub counts: BTreeMap<&'static str, u64>,
 }
@@ -167,7 +167,7 @@ impl Cluster {
         let mut plan = Plan::new(&mut dice, planted);
         // From a separate RNG, so that these choices do not change the remainder of the plan.
         let mut naps = Dice::new(seed ^ 0x7e570f);
-        plan.rests = naps.pick(&RESTS).unwrap_or_default();
+        plan.passivations = naps.pick(&PASSIVATION_PERCENTS).unwrap_or_default();
         plan.casts = if naps.percent(30) { 30 } else { 0 };
         plan.timers = if naps.percent(30) { 50 } else { 0 };
         plan.has_watchers = naps.percent(25);
@@ -177,7 +177,7 @@ impl Cluster {
         }
         if (seed % 4 == 2 || seed % 8 == 4) && plan.clients_retry() {
             plan.mortals = 3;
-            plan.blanks_for = if seed % 16 < 8 { 20 } else { 0 };
+            plan.tombstone_ticks = if seed % 16 < 8 { 20 } else { 0 };
         }
         if seed % 8 == 7 {
             plan.on_possible_loss = OnPossibleLoss::Refuse;
@@ -212,8 +212,8 @@ impl Cluster {
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             faults: Faults::default(),
-            books: Invariants::new(plan.backups, plan.on_possible_loss),
-            calm_since: None,
+            checker: Invariants::new(plan.backups, plan.on_possible_loss),
+            quiescent_since: None,
             plan,
             trace: traced.then(Vec::new),
             counts: BTreeMap::new(),
@@ -248,7 +248,7 @@ impl Cluster {
 
     /// Runs events until that time, or until an invariant is violated.
     pub fn run_until(&mut self, time: u64) {
-        while self.books.violations.is_empty()
+        while self.checker.violations.is_empty()
             && let Some(entry) = self.events.first_entry()
             && entry.key().0 <= time
         {

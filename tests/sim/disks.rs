@@ -234,7 +234,7 @@ impl Cluster {
                 self.count("stalled disks");
             }
             Effect::AwaitQuiet | Effect::End(_) => {
-                self.books.violate("a node stops without being asked to")
+                self.checker.violate("a node stops without being asked to")
             }
         }
     }

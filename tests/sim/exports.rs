@@ -28,7 +28,7 @@ impl Cluster {
             self.clients.token(),
             self.naps.between(0, SHARDS as u64) as usize,
         );
-        self.books.export_begins(
+        self.checker.export_begins(
             token,
             (0..self.plan.keys).filter(|at| shard_of(&key(*at)) == shard),
         );
@@ -55,6 +55,6 @@ impl Cluster {
             let copies = backups.iter().filter(|it| it.key == key(at));
             copies.map(|it| log_in(&it.data).len() as u64).collect()
         };
-        self.books.export_ends(token, counts);
+        self.checker.export_ends(token, counts);
     }
 }

@@ -30,8 +30,9 @@ impl Cluster {
         let next = self.dice.between(pace / 2, pace * 2);
         self.after(next, Event::Fault);
         let doomed = self.processes.values().any(|p| p.doom.is_some());
-        let calm = self.books.losses.is_none() && self.network.is_whole() && self.is_synced();
-        if self.plan.gentle && (doomed || !calm) {
+        let is_quiescent =
+            self.checker.losses.is_none() && self.network.is_whole() && self.is_synced();
+        if self.plan.gentle && (doomed || !is_quiescent) {
             return;
         }
         if !self.plan.gentle && self.dice.percent(5) {
@@ -161,7 +162,7 @@ impl Cluster {
         let silent = self.dice.percent(25);
         self.count("crashes");
         self.kill(p, silent);
-        self.books.losses.gone(&id);
+        self.checker.losses.gone(&id);
         if self.dice.percent(self.plan.witnessed) {
             self.announce(&id);
         }
@@ -207,7 +208,7 @@ impl Cluster {
             };
             let (number, id) = (process.number, process.id().clone());
             self.kill(number, false);
-            self.books.losses.gone(&id);
+            self.checker.losses.gone(&id);
             let delay = self.dice.between(50, 1_500);
             self.after(delay, Event::Mend(Mend::Boot(place)));
         }
@@ -311,7 +312,7 @@ impl Cluster {
         self.log_fault(|| "the network is slow".to_owned());
         self.network.weather.delay_max = self.dice.pick(&[20, 100, 400]).unwrap_or(20);
         let delay = self.dice.between(500, 5_000);
-        self.after(delay, Event::Mend(Mend::Calm));
+        self.after(delay, Event::Mend(Mend::SlowNetwork));
     }
 
     pub(super) fn someone_leaves(&mut self) {
@@ -394,7 +395,7 @@ impl Cluster {
                     self.accept_loss(p);
                 }
             }
-            Mend::Calm => self.network.weather.delay_max = self.plan.weather.delay_max,
+            Mend::SlowNetwork => self.network.weather.delay_max = self.plan.weather.delay_max,
             Mend::Quick(p) => {
                 if let Some(process) = self.processes.get_mut(&p) {
                     process.latency = 0;

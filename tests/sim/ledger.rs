@@ -97,7 +97,7 @@ impl Run {
         let plan = &mut cluster.plan;
         (plan.has_disks, plan.keeps_files, plan.listed) = (true, true, plan.nodes);
         (plan.by_number, plan.has_frontends, plan.has_watchers) = (false, false, false);
-        (plan.gentle, plan.blanks_for) = (false, 10);
+        (plan.gentle, plan.tombstone_ticks) = (false, 10);
         Self {
             cluster,
             harms_stores: false,
@@ -152,7 +152,7 @@ impl Run {
         let cluster = &self.cluster;
         let reports = cluster.processes.values();
         let reports = Vec::from_iter(reports.map(|it| it.members.possible_loss()));
-        let on_disk = &cluster.books.on_disk;
+        let on_disk = &cluster.checker.on_disk;
         on_disk.verdict(&reports, cluster.may_need_operator())
     }
 
@@ -213,7 +213,7 @@ impl Run {
     fn step(&mut self) -> Result<(), String> {
         let cluster = &mut self.cluster;
         cluster.run_until(cluster.now + STEP);
-        if let Some(violation) = cluster.books.violations.first() {
+        if let Some(violation) = cluster.checker.violations.first() {
             return Err(violation.clone());
         }
         for (_, place) in self.mends.extract_if(.., |(at, _)| *at <= cluster.now) {
@@ -244,7 +244,7 @@ impl Run {
                     Some(None) => Some(Doing::AwaitsDurable(p, seen)),
                     Some(Some(true)) => {
                         cluster.count("durable answers");
-                        cluster.books.on_disk.is_written(seen);
+                        cluster.checker.on_disk.is_written(seen);
                         None
                     }
                     Some(Some(false)) | None => None,
@@ -267,7 +267,7 @@ impl Run {
         };
         if deletes {
             cluster
-                .books
+                .checker
                 .on_disk
                 .may_delete(at, call.op, cluster.now + LATE);
         }
@@ -291,7 +291,7 @@ impl Run {
             if cluster.clients.unavailable.remove(&asked.token) {
                 cluster.log(|| format!("client {at}: operation {} is unavailable", asked.call.op));
                 cluster.count("calls of unavailable keys");
-                cluster.books.on_disk.is_rejected(at, asked.call.op);
+                cluster.checker.on_disk.is_rejected(at, asked.call.op);
                 client.reads_next = !asked.call.is_read;
                 return None;
             }
@@ -320,12 +320,12 @@ impl Run {
             if asked.call.deletes {
                 client.deleted.append(&mut client.read);
                 change.deleted.clone_from(&client.deleted);
-                let on_disk = &mut cluster.books.on_disk;
+                let on_disk = &mut cluster.checker.on_disk;
                 on_disk.may_delete(at, asked.call.op, cluster.now - 1);
             } else {
                 change.log.push(asked.call.op);
             }
-            cluster.books.on_disk.is_acknowledged(change);
+            cluster.checker.on_disk.is_acknowledged(change);
             return None;
         }
         client.read_at = asked.at;
@@ -340,8 +340,8 @@ impl Run {
         };
         cluster.log(|| format!("client {at} reads {:?}", seen.log));
         cluster.count("reads");
-        let verdict = cluster.books.on_disk.reads(&seen, cluster.is_harmed);
-        cluster.books.judge(verdict);
+        let verdict = cluster.checker.on_disk.reads(&seen, cluster.is_harmed);
+        cluster.checker.judge(verdict);
         let view = cluster.processes.get(&asked.process)?.members.view();
         if !view.outages().is_empty() {
             *cluster.counts.entry("reads in an outage").or_default() += 1;
@@ -380,7 +380,7 @@ impl Run {
             .unwritten
             .extract_if(.., |it| it.is_written(disks, swaps))
         {
-            cluster.books.on_disk.is_written(written.seen);
+            cluster.checker.on_disk.is_written(written.seen);
         }
     }
 }

@@ -70,7 +70,7 @@ impl Cluster {
         let Some(process) = self.processes.remove(&p) else {
             return;
         };
-        self.books.on_disk.may_miss_changes(self.now);
+        self.checker.on_disk.may_miss_changes(self.now);
         // The process may have died just as it began a new incarnation, before that was recorded
         // here.
         self.incarnations
@@ -299,10 +299,10 @@ impl Cluster {
 
     /// A process that was paused reads what has arrived meanwhile.
     pub(super) fn read_held(&mut self, p: u64) {
-        let (held, rest) = std::mem::take(&mut self.faults.held)
+        let (held, others) = std::mem::take(&mut self.faults.held)
             .into_iter()
             .partition(|(of, ..)| *of == p);
-        self.faults.held = rest;
+        self.faults.held = others;
         let held: Vec<(u64, NodeId, NodeId, Payload)> = held;
         for (process, id, from, payload) in held {
             let Some(place) = self.processes.get(&process).map(|p| p.place) else {

@@ -98,7 +98,7 @@ impl Cluster {
         if let Some(process) = self.processes.get_mut(&p) {
             process.was_leased = leased;
             if leased {
-                self.books.is_leased(process.members.view(), process.id());
+                self.checker.is_leased(process.members.view(), process.id());
             }
         }
         self.pace_members(p);
@@ -140,7 +140,7 @@ impl Cluster {
                 // A view that awaits recovery answers no client, and is not recorded on disk. So a
                 // later view may have a lower epoch.
                 if !view.waits() {
-                    self.books.installed(&id, &view, leased);
+                    self.checker.installed(&id, &view, leased);
                 }
                 if !left.is_empty() {
                     self.count("views installed after a leave");
@@ -158,12 +158,12 @@ impl Cluster {
                 let (id, line) = (process.id().clone(), process.members.view().cluster);
                 self.log(|| format!("{id} bootstraps {line} after {former:?}"));
                 self.count("clusters bootstrapped");
-                if let Some(before) = self.books.line.replace(line) {
+                if let Some(before) = self.checker.line.replace(line) {
                     // No store of the former cluster is left, so the new one has no open loss to report.
-                    let on_disk = &mut self.books.on_disk;
+                    let on_disk = &mut self.checker.on_disk;
                     (on_disk.told_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
                     // A node that the others voted out has no data that they lacked.
-                    let latest = self.books.latest(before);
+                    let latest = self.checker.latest(before);
                     let knows = |other: &&Process| {
                         let view = other.members.view();
                         let is_member = latest.is_some_and(|latest| latest.contains(other.id()));
@@ -173,13 +173,13 @@ impl Cluster {
                     if let Some(other) = self.processes.values().find(knows) {
                         let other = other.id();
                         let wrong = format!("{id} bootstraps a cluster, and {other} has the data");
-                        self.books.violate(wrong);
+                        self.checker.violate(wrong);
                     }
                     self.count("clusters lost");
-                    self.books.founded(line);
-                    self.books.losses.given_up();
+                    self.checker.founded(line);
+                    self.checker.losses.given_up();
                     // The node reports that it starts empty.
-                    self.books.losses.is_told = true;
+                    self.checker.losses.is_told = true;
                 }
             }
             members::Effect::Dial { name, addr } => {
@@ -222,8 +222,8 @@ impl Cluster {
                 });
                 self.count("new incarnations");
                 self.incarnations.insert(place, me.id.incarnation);
-                gone.iter().for_each(|id| self.books.losses.gone(id));
-                self.tell_shards(p, &Input::Dissolve { me: me.id, view });
+                gone.iter().for_each(|id| self.checker.losses.gone(id));
+                self.tell_shards(p, &Input::Reset { me: me.id, view });
                 for link in self.network.of(p) {
                     self.hang_up(link);
                 }
@@ -237,11 +237,11 @@ impl Cluster {
                 let id = process.id().clone();
                 self.log(|| format!("{id} has left, everything handed over: {handed_over}"));
                 self.count("nodes left");
-                self.books.losses.left(&id, handed_over);
+                self.checker.losses.left(&id, handed_over);
                 self.after(0, Event::Depart(p));
             }
             members::Effect::Refused { from, reason } => {
-                self.books
+                self.checker
                     .violate(format!("{from} is not believed: {reason}"));
             }
             members::Effect::PossibleLoss { epoch, nodes } => {
@@ -251,11 +251,11 @@ impl Cluster {
                 let view = self.processes[&p].members.view().clone();
                 // See `Install`: what the node witnessed in later views says nothing about the view
                 // of this report.
-                self.books.on_disk.told_at = Some(self.now);
+                self.checker.on_disk.told_at = Some(self.now);
                 if view.epoch == epoch && !self.plan.has_disks {
-                    self.books.tells_loss(&id, &view, &nodes);
+                    self.checker.tells_loss(&id, &view, &nodes);
                 } else {
-                    self.books.losses.is_told = true;
+                    self.checker.losses.is_told = true;
                 }
             }
         }
@@ -292,9 +292,9 @@ impl Cluster {
                 }
                 if after.complete == ALL && before.complete != ALL {
                     if view.epoch == epoch {
-                        self.books.losses.complete(&id, &view);
+                        self.checker.losses.complete(&id, &view);
                     }
-                    self.tell_shard(p, 0, Input::Calm(epoch));
+                    self.tell_shard(p, 0, Input::Synced(epoch));
                     self.members(
                         p,
                         members::Input::Synced {
@@ -325,7 +325,7 @@ impl Cluster {
             return;
         };
         let view = process.members.view();
-        if view.members.len() < 2 || self.books.latest(view.cluster) != Some(view) {
+        if view.members.len() < 2 || self.checker.latest(view.cluster) != Some(view) {
             return;
         }
         let synced = view.ids().all(|id| {
@@ -334,7 +334,7 @@ impl Cluster {
                 .any(|process| process.id() == id && process.has_synced(view))
         });
         if synced {
-            self.books.losses.synced(view);
+            self.checker.losses.synced(view);
         }
     }
 }

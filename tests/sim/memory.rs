@@ -51,7 +51,7 @@ fn new_cluster(seed: u64, planted: Planted, traced: bool) -> Cluster {
     (plan.has_budgets, plan.keeps_files, plan.listed) = (true, true, plan.nodes);
     (plan.by_number, plan.has_frontends) = (false, false);
     (plan.has_watchers, plan.has_exports) = (false, false);
-    plan.rests = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
+    plan.passivations = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
     plan.moves = dice.pick(&[0, 0, 5]).unwrap_or_default();
     cluster
 }
@@ -93,13 +93,13 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
 
 /// If the original nodes report the latest loss, the newcomers must report it too.
 fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
-    cluster.books.losses.tellers.clear();
+    cluster.checker.losses.tellers.clear();
     let is_evicted = |cluster: &mut Cluster| {
         let mut all = cluster.processes.values();
         all.all(|it| it.members.view().members.len() == cluster.processes.len())
     };
     wait(cluster, ADMISSION_MAX, "the lost node stays", is_evicted)?;
-    let has_told = |it: &&Process| cluster.books.losses.tellers.contains(it.id());
+    let has_told = |it: &&Process| cluster.checker.losses.tellers.contains(it.id());
     let is_old = |it: &&Process| it.number <= cluster.plan.nodes as u64;
     let (old, new): (Vec<_>, Vec<_>) = cluster.processes.values().partition(is_old);
     if !old.is_empty() && old.iter().all(has_told) {
@@ -172,7 +172,7 @@ impl Cluster {
         let (id, place) = (self.processes[&p].id().clone(), self.processes[&p].place);
         let (loses_power, dice) = (self.dice.percent(30), self.dice.next_u64());
         self.kill(p, loses_power);
-        self.books.losses.gone(&id);
+        self.checker.losses.gone(&id);
         if let Some(disk) = self.disks.get_mut(&place).filter(|_| loses_power) {
             disk.lose_power(dice);
         }

@@ -37,7 +37,7 @@ impl Cluster {
                 process.is_some_and(|it| it.shards[shard].engine().is_moving(&key))
             };
             if is_moving(self) {
-                self.rest(p, key.clone(), gen_);
+                self.passivate(p, key.clone(), gen_);
                 self.count(match is_moving(self) {
                     true => "moves that wait",
                     false => "moves",

@@ -114,7 +114,7 @@ pub struct Weather {
 }
 
 impl Weather {
-    pub const CALM: Self = Self {
+    pub const RELIABLE: Self = Self {
         delay_max: 5,
         lost: 0,
         doubled: 0,
@@ -176,7 +176,7 @@ impl Network {
             links: BTreeMap::new(),
             next: 1,
             partitions: BTreeSet::new(),
-            weather: Weather::CALM,
+            weather: Weather::RELIABLE,
             busy_until: 0,
         }
     }
@@ -195,10 +195,10 @@ impl Network {
     }
 
     /// Whether each message arrives promptly, with no slow one ahead of it.
-    pub fn is_calm(&self, now: u64) -> bool {
+    pub fn is_quiescent(&self, now: u64) -> bool {
         self.is_whole()
-            && self.weather == Weather::CALM
-            && self.busy_until <= now + Weather::CALM.delay_max
+            && self.weather == Weather::RELIABLE
+            && self.busy_until <= now + Weather::RELIABLE.delay_max
     }
 
     /// Whether a connection is still open.

@@ -15,7 +15,7 @@ use super::process::{ALL, Leaving, Process};
 impl Cluster {
     /// The id of the current cluster. Every other node gives up its own cluster for it.
     pub fn line(&self) -> Option<ClusterId> {
-        self.books.line
+        self.checker.line
     }
 
     /// The process that has the latest view of the current cluster.
@@ -60,9 +60,9 @@ impl Cluster {
     pub fn accept_loss(&mut self, p: u64) {
         self.count("losses accepted");
         self.log(|| format!("the operator accepts the loss at process {p}"));
-        self.books.losses.is_accepted = true;
+        self.checker.losses.is_accepted = true;
         self.is_harmed |= !self.misses_replaced_store;
-        self.books.on_disk.accepted_at = Some(self.now);
+        self.checker.on_disk.accepted_at = Some(self.now);
         self.members(p, members::Input::AcceptLoss { token: 2 });
     }
 
@@ -105,7 +105,7 @@ impl Cluster {
         for pair in self.network.partitions() {
             self.mend(Mend::Partition(vec![pair]));
         }
-        self.network.weather = Weather::CALM;
+        self.network.weather = Weather::RELIABLE;
         for process in self.processes.values_mut() {
             process.doom = None;
         }

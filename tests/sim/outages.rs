@@ -30,7 +30,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
         2 | 3 => (1, 6),
         _ => (1, 5),
     };
-    plan.rests = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
+    plan.passivations = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
     plan.on_possible_loss = match dice.percent(15) {
         true => OnPossibleLoss::Refuse,
         false => OnPossibleLoss::Continue,
@@ -134,7 +134,7 @@ impl Outages {
             self.run.cluster.boot(*place);
         }
         let cluster = &mut self.run.cluster;
-        cluster.network.weather = Weather::CALM;
+        cluster.network.weather = Weather::RELIABLE;
         let timeout = cluster.plan.store_timeout.0 + 30_000;
         self.run.pass_until(timeout, is_whole)?;
         if is_whole(&self.run.cluster) {

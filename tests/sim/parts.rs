@@ -71,9 +71,9 @@ impl Cluster {
         };
         let mut ended = Vec::new();
         match &input {
-            Input::Heal => driven.will_heal = false,
+            Input::Repair => driven.will_repair = false,
             Input::Quiesce => driven.is_quiescing = true,
-            Input::Dissolve { me, .. } => {
+            Input::Reset { me, .. } => {
                 driven.me = me.clone();
                 ended.extend(
                     process
@@ -88,7 +88,7 @@ impl Cluster {
         driven.shard.handle(lease, input);
         if installs {
             for (key, _) in driven.owned() {
-                self.books.owns(driven.engine().view(), &key, &driven.me);
+                self.checker.owns(driven.engine().view(), &key, &driven.me);
             }
         }
         ended.iter().for_each(|key| self.stop_server(p, key));
@@ -210,8 +210,8 @@ impl Cluster {
             return;
         };
         let driven = &mut process.shards[shard];
-        let heals =
-            driven.shard.next_deadline() == Deadline::Now && !replace(&mut driven.will_heal, true);
+        let heals = driven.shard.next_deadline() == Deadline::Now
+            && !replace(&mut driven.will_repair, true);
         if let Leaving::Quiescing(shards) = &mut process.leaving
             && driven.shard.is_quiet()
             && take(&mut driven.is_quiescing)
@@ -222,13 +222,13 @@ impl Cluster {
             }
         }
         if heals {
-            let delay = self.dice.between(0, self.plan.heal_delay_max);
+            let delay = self.dice.between(0, self.plan.repair_delay_max);
             self.after(
                 delay,
                 Event::ToShard {
                     process: p,
                     shard,
-                    input: Input::Heal,
+                    input: Input::Repair,
                 },
             );
         }
@@ -265,7 +265,7 @@ impl Cluster {
             Effect::Run { key, gen_, request } => match runs(&key, gen_) {
                 true => self.queue(p, key, None, request),
                 false => self
-                    .books
+                    .checker
                     .violate("a request for an actor that was not started"),
             },
             Effect::Stop { key, gen_ } => {
@@ -282,7 +282,7 @@ impl Cluster {
             Effect::Stateless { key, gen_ } => driven.stateless.push((key, gen_)),
 
             Effect::Cast(cast) => self.call_inside(p, cast),
-            Effect::CastsDropped(_) => self.books.violate("casts are dropped, although few wait"),
+            Effect::CastsDropped(_) => self.checker.violate("casts are dropped, although few wait"),
             Effect::BackedUp { token } => self.end_wait(p, token, true),
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
@@ -313,10 +313,10 @@ impl Cluster {
                 self.tell_members(p, ToMembers::Renew(epoch));
             }
             Effect::TurnOver(_) if shard + 1 == SHARDS => self.count("all shards synced"),
-            Effect::TurnOver(epoch) => self.tell_shard(p, shard + 1, Input::Calm(epoch)),
+            Effect::TurnOver(epoch) => self.tell_shard(p, shard + 1, Input::Synced(epoch)),
 
             Effect::Broken(reason) | Effect::Refused { reason, .. } => {
-                self.books
+                self.checker
                     .violate(format!("{}/{shard}: {reason}", driven.me));
             }
         }
@@ -329,13 +329,13 @@ impl Cluster {
         };
         let driven = &process.shards[shard];
         let view = driven.engine().view();
-        self.books.is_leased(view, &driven.me);
-        self.books.on_disk.answers(view.epoch, self.now);
+        self.checker.is_leased(view, &driven.me);
+        self.checker.on_disk.answers(view.epoch, self.now);
         if let Reply::Counted(counted) = reply
             && !counted.is_read
         {
             let copies = self.copies(process, &key(counted.key));
-            self.books
+            self.checker
                 .owner_acks(view, &driven.me, &counted, copies.as_ref());
         }
     }
@@ -346,7 +346,7 @@ impl Cluster {
         let driven = &process.shards[shard_of(&key)];
         let is_leased = process.lease(self.now) == Leased::of(driven.engine().view(), true);
         let copies = self.copies(process, &key);
-        self.books
+        self.checker
             .report_sent(&driven.me, report, is_leased, copies.as_ref());
     }
 

@@ -2,7 +2,7 @@
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::OnPossibleLoss;
-use statekeeper::protocol::ring::RING_LEN;
+use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::types::Millis;
 
 use super::network::{Place, Weather};
@@ -31,7 +31,7 @@ pub struct Plan {
     pub mortals: usize,
     /// The minimum retention of a tombstone, in ticks. If 0, only faults bring the views that drop
     /// it.
-    pub blanks_for: u64,
+    pub tombstone_ticks: u64,
     /// The percentage of requests without a client id. The nodes that forward them give them an id.
     pub anonymous: u64,
     /// The mean time between two operations of a client.
@@ -51,9 +51,9 @@ pub struct Plan {
     /// How many slots a shard sweeps at once after an install, and the longest delay until it
     /// continues.
     pub swept_at_once: usize,
-    pub heal_delay_max: u64,
+    pub repair_delay_max: u64,
     /// The chance per tick that an eligible actor is passivated, in percent.
-    pub rests: u64,
+    pub passivations: u64,
     /// How often an actor begins to move at a tick, in percent.
     pub moves: u64,
     /// Whether members run out of memory.
@@ -61,7 +61,7 @@ pub struct Plan {
     /// Whether each clock has its own rate. Otherwise all clocks are exact.
     drifts: bool,
     /// The size of the dedup window.
-    pub ring_len: usize,
+    pub dedup_len: usize,
     /// What nodes do when more of them vanished than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
     /// The percentage of faults that are pauses, before the usual random choice of a fault.
@@ -110,7 +110,7 @@ impl Plan {
         let weather = if dice.percent(30) {
             Weather::stormy(dice)
         } else {
-            Weather::CALM
+            Weather::RELIABLE
         };
         let nodes = dice.between(3, nodes_max + 1) as usize;
         let listed = if dice.percent(70) { nodes } else { 1 };
@@ -123,7 +123,7 @@ impl Plan {
             clients: dice.between(2, 7) as usize,
             keys: dice.between(1, 13) as usize,
             mortals: 0,
-            blanks_for: 0,
+            tombstone_ticks: 0,
             anonymous: 8,
             client_pace: dice.between(20, 400),
             safety_ms,
@@ -136,12 +136,12 @@ impl Plan {
             server_delay_max: dice.pick(&[1, 3, 20, 200]).unwrap_or_default(),
             server_ends: dice.pick(&[0, 0, 1, 5]).unwrap_or_default(),
             swept_at_once: dice.pick(&[1, 3, 1_000]).unwrap_or_default(),
-            heal_delay_max: dice.pick(&[1, 5, 30]).unwrap_or_default(),
-            rests: 0,
+            repair_delay_max: dice.pick(&[1, 5, 30]).unwrap_or_default(),
+            passivations: 0,
             moves: 0,
             has_budgets: false,
             drifts: dice.percent(50),
-            ring_len: RING_LEN,
+            dedup_len: DEDUP_WINDOW_LEN,
             on_possible_loss: OnPossibleLoss::Continue,
             naps: 0,
             reads_have_ids: false,
@@ -165,7 +165,7 @@ impl Plan {
             plan.absence = Millis(3_000);
         }
         if dice.percent(20) {
-            plan.ring_len = 2;
+            plan.dedup_len = 2;
         }
         plan
     }
@@ -173,7 +173,7 @@ impl Plan {
     /// Whether clients retry, with their own ids. Otherwise only nodes retry, as in some of the
     /// runs with a small dedup window.
     pub fn clients_retry(&self) -> bool {
-        self.ring_len == RING_LEN || self.keys.is_multiple_of(2)
+        self.dedup_len == DEDUP_WINDOW_LEN || self.keys.is_multiple_of(2)
     }
 
     /// Whether an actor handles the requests of all clients long before one of them times out.

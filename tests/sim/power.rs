@@ -84,7 +84,7 @@ impl Run {
         let cluster = &mut self.cluster;
         cluster.log_fault(|| format!("the disk at {place} lags until {until}"));
         cluster.disks.entry(place).and_modify(|disk| disk.lag = 250);
-        cluster.books.on_disk.may_miss_changes(until);
+        cluster.checker.on_disk.may_miss_changes(until);
         self.mends.push((until, place));
     }
 

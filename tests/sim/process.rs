@@ -33,7 +33,7 @@ pub struct Driven {
     pub me: NodeId,
     /// Whether an event is scheduled that sends the shard's frames, and one that lets it repair.
     pub will_send: bool,
-    pub will_heal: bool,
+    pub will_repair: bool,
     /// Whether the node waits for the shard to become quiet.
     pub is_quiescing: bool,
     /// The actors that the shard wants to passivate.
@@ -46,7 +46,7 @@ impl Driven {
             index: index as u16,
             backups: plan.backups,
             waiting_max: WAITING_MAX,
-            blank_ticks: plan.blanks_for,
+            tombstone_ticks: plan.tombstone_ticks,
             patience_ticks: (PATIENCE / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
@@ -58,7 +58,7 @@ impl Driven {
             shard: Shard::new(me.clone(), view.clone(), settings),
             me: me.clone(),
             will_send: false,
-            will_heal: false,
+            will_repair: false,
             is_quiescing: false,
             stateless: Vec::new(),
         }

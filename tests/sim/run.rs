@@ -9,7 +9,7 @@ use statekeeper::protocol::types::{Key, Kind};
 
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
-use super::invariants::Healed;
+use super::invariants::Repaired;
 
 /// What happened in a run, and how often.
 pub type Counts = BTreeMap<&'static str, u64>;
@@ -38,11 +38,11 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, Failure> {
     let what = end
         .err()
-        .or_else(|| cluster.books.violations.first().cloned());
+        .or_else(|| cluster.checker.violations.first().cloned());
     match what {
         None => {
             *cluster.counts.entry("runs that may lose").or_default() +=
-                u64::from(cluster.books.losses.allowed);
+                u64::from(cluster.checker.losses.allowed);
             Ok(cluster.counts)
         }
         Some(what) => Err(Failure {
@@ -114,14 +114,14 @@ fn settle(cluster: &mut Cluster) -> Result<(), String> {
     let is_idle =
         |cluster: &mut Cluster| cluster.processes.values().all(|p| p.is_idle(cluster.now));
     wait(cluster, ANSWER_MAX, "the nodes do not become idle", is_idle)?;
-    let have_rung = |cluster: &mut Cluster| {
+    let have_fired = |cluster: &mut Cluster| {
         is_idle(cluster) && !(0..cluster.plan.keys).any(|at| has_timer(cluster, &key(at)))
     };
     wait(
         cluster,
         ANSWER_MAX,
         "timers: a timer does not fire",
-        have_rung,
+        have_fired,
     )
 }
 
@@ -144,7 +144,7 @@ fn has_timer(cluster: &Cluster, key: &Key) -> bool {
 
 /// Eventually nothing is left of a deleted actor, even if no node joins or leaves.
 fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
-    if cluster.plan.blanks_for == 0 {
+    if cluster.plan.tombstone_ticks == 0 {
         return Ok(());
     }
     let mortals = cluster.plan.keys..cluster.plan.keys + cluster.plan.mortals;
@@ -193,7 +193,7 @@ pub fn wait(
     let end = cluster.now + most;
     while !until(cluster) {
         cluster.run_until(cluster.now + 100);
-        if let Some(violation) = cluster.books.violations.first() {
+        if let Some(violation) = cluster.checker.violations.first() {
             return Err(violation.clone());
         }
         if cluster.now >= end {
@@ -232,7 +232,7 @@ pub fn picture(cluster: &Cluster) -> String {
 fn probe(cluster: &mut Cluster) -> Result<(), String> {
     let processes: Vec<u64> = cluster.processes.keys().copied().collect();
     let keys = cluster.plan.keys + cluster.plan.mortals;
-    let mut healed = Healed::new(keys, &processes);
+    let mut healed = Repaired::new(keys, &processes);
     let end = cluster.now + ANSWER_MAX;
     while !healed.missing.is_empty() {
         if cluster.now >= end {
@@ -250,7 +250,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         cluster.run_until(cluster.now + 1_000);
         for (at, process, token) in asked {
             if let Some(counted) = cluster.clients.probes.remove(&token).flatten() {
-                cluster.books.timers.of_last_read(&counted)?;
+                cluster.checker.timers.of_last_read(&counted)?;
                 healed.read(at, process, counted)?;
             }
         }
@@ -269,9 +269,9 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         // gone.
         let is_empty = log.is_empty();
         if at < cluster.plan.keys {
-            cluster.books.final_log(at, &log);
+            cluster.checker.final_log(at, &log);
         } else {
-            cluster.books.log_of_mortal(at, &log);
+            cluster.checker.log_of_mortal(at, &log);
         }
         let (key, wanted) = (key(at), processes.len().min(cluster.plan.backups + 1));
         let shard = shard_of(&key);
@@ -280,7 +280,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
             engine.owns(&key).is_some() || engine.record(&key).is_some()
         });
         if !is_empty {
-            Healed::copies(at, copies.count(), wanted)?;
+            Repaired::copies(at, copies.count(), wanted)?;
         }
     }
     Ok(())

@@ -61,7 +61,7 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
 /// The owner of an actor with a timer dies with a call. The home retries that call at another node,
 /// and its client gives up meanwhile.
 #[test]
-fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
+fn a_timer_fires_after_a_request_on_probation_at_its_actor_was_given_up() {
     let [a, b, c] = ["a@h", "b@h", "c@h"].map(member);
     let mut all = View::alone(ClusterId(1), a.clone());
     all.members.extend([b.clone(), c.clone()]);
@@ -104,12 +104,12 @@ fn a_timer_rings_after_a_suspect_of_its_server_was_given_up() {
                 left: Vec::new(),
             },
         );
-        shard.handle(Leased::NO, Input::Heal);
+        shard.handle(Leased::NO, Input::Repair);
     }
     exchange(&mut home, &mut other);
     let (mut home, _) = home;
-    home.handle(Leased::NO, Input::Calm(view.epoch));
-    assert!(home.engine().is_complete() && home.engine().has_suspects());
+    home.handle(Leased::NO, Input::Synced(view.epoch));
+    assert!(home.engine().is_complete() && home.engine().has_requests_on_probation());
     home.handle(Leased::NO, Input::Cancel { token: 0, key });
     for now_ms in [0, 5_000] {
         home.handle(Leased::NO, Input::Tick { now_ms });

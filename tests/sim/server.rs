@@ -10,7 +10,7 @@ use statekeeper::protocol::snapshot::Timer;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 
 use super::calls::{
-    Asked, Call, Counted, Extra, OpId, Reply, Sort, StateReport, decode, encode, ring_of,
+    Asked, Call, Counted, Extra, OpId, Reply, Sort, StateReport, decode, encode, timer_op_of,
 };
 use super::plan::Plan;
 
@@ -51,7 +51,7 @@ pub enum Incident {
     Rang { due_ms: u64 },
     /// The timer of this operation is quarantined, and ends without its handler, since two nodes
     /// died with its call.
-    TimerCondemned(OpId),
+    TimerQuarantined(OpId),
 }
 
 /// The operations in a backup.
@@ -73,7 +73,7 @@ impl Server {
             readable: None,
             has_called: false,
             state: backup.state().map(|it| decode(it)).unwrap_or_default(),
-            backup: backup.for_checks(plan.ring_len as u8, plan.planted),
+            backup: backup.for_checks(plan.dedup_len as u8, plan.planted),
         }
     }
 
@@ -93,7 +93,7 @@ impl Server {
         else {
             return None;
         };
-        let is_handled = request.condemned().is_none() && self.backup.of_retry(request).is_none();
+        let is_handled = request.quarantined().is_none() && self.backup.of_retry(request).is_none();
         (is_handled && !self.has_called).then(|| (to, self.report(key)))
     }
 
@@ -108,7 +108,7 @@ impl Server {
         if let Some(retry) = self.backup.of_retry(request) {
             return (of_retry(retry), None);
         }
-        if request.condemned().is_some() {
+        if request.quarantined().is_some() {
             return self.refuse(request, now_ms);
         }
         let reply = match Asked::of(request) {
@@ -149,11 +149,11 @@ impl Server {
             self.state.log.push(call.op);
             if let (Extra::Timer { after_ms }, None) = (call.extra, self.state.timer) {
                 self.state.timer = Some(call.op);
-                let ring = encode(&Call::write(call.key, ring_of(call.op)));
+                let timer_call = encode(&Call::write(call.key, timer_op_of(call.op)));
                 timer = vec![TimerChange::Set(Timer::new(
                     now_ms + after_ms,
                     after_ms,
-                    ring,
+                    timer_call,
                 ))];
             }
         }
@@ -186,7 +186,7 @@ impl Server {
         };
         self.backup.skip_timer(request);
         let ran = self.fail(request, &reply, Failure::Final, now_ms);
-        (ran, timer.map(Incident::TimerCondemned))
+        (ran, timer.map(Incident::TimerQuarantined))
     }
 
     fn write(

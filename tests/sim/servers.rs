@@ -27,7 +27,7 @@ impl Cluster {
             return;
         };
         let driven = &process.shards[shard_of(&key)];
-        self.books.owns(driven.engine().view(), &key, &driven.me);
+        self.checker.owns(driven.engine().view(), &key, &driven.me);
         process.instances += 1;
         let server = Server::start(gen_, process.instances, data, ver, &self.plan);
         process.servers.insert(key, server);
@@ -104,7 +104,7 @@ impl Cluster {
         let (ran, incident) = server.serve(&request, now_ms, &mut self.clients.failed);
         let gen_ = server.gen_;
         if let Some(Incident::Rang { due_ms }) = incident {
-            self.books.timer_rings(due_ms, now_ms, server.log());
+            self.checker.timer_fires(due_ms, now_ms, server.log());
         }
         self.run_soon(p, key.clone());
         self.report(p, key.clone(), ran, token.map(|token| (token, request)));
@@ -126,12 +126,12 @@ impl Cluster {
             }
             Some(Incident::Heard(report)) => {
                 self.count("reports received by actors");
-                self.books.casts.heard(report);
+                self.checker.casts.heard(report);
             }
             Some(Incident::Rang { .. }) => self.count("timers fired"),
-            Some(Incident::TimerCondemned(op)) => {
+            Some(Incident::TimerQuarantined(op)) => {
                 self.count("timers quarantined");
-                self.books.timers.condemned(op);
+                self.checker.timers.quarantined(op);
             }
             Some(Incident::Casts { .. }) | None => {}
         }
@@ -198,7 +198,7 @@ impl Cluster {
         let process = self.processes.get_mut(&p);
         let Some((key, instance)) = process.and_then(|it| it.handlers.remove(&token)) else {
             return self
-                .books
+                .checker
                 .violate("casts: a shard answers a handler that does not wait");
         };
         if !is_backed_up {
@@ -271,16 +271,16 @@ impl Cluster {
                 .get(key)
                 .is_none_or(|it| it.queue.is_empty())
         });
-        if self.plan.rests > 0 {
+        if self.plan.passivations > 0 {
             let owned = process.shards[shard].owned().into_iter();
-            offered.extend(owned.filter(|_| self.naps.percent(self.plan.rests)));
+            offered.extend(owned.filter(|_| self.naps.percent(self.plan.passivations)));
         }
         for (key, gen_) in offered {
-            self.rest(p, key, gen_);
+            self.passivate(p, key, gen_);
         }
     }
 
-    pub(super) fn rest(&mut self, p: u64, key: Key, gen_: Epoch) {
+    pub(super) fn passivate(&mut self, p: u64, key: Key, gen_: Epoch) {
         let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
         let words = self
             .server(p, &key)
@@ -291,7 +291,7 @@ impl Cluster {
         self.shard(
             p,
             shard,
-            Input::Rest {
+            Input::Passivate {
                 key: key.clone(),
                 gen_,
                 words,
@@ -300,7 +300,8 @@ impl Cluster {
         if let Some(driven) = self.processes.get(&p).map(|process| &process.shards[shard])
             && driven.engine().owns(&key).is_none()
         {
-            self.books.rests(driven.engine().view(), &key, &driven.me);
+            self.checker
+                .passivates(driven.engine().view(), &key, &driven.me);
             self.count("passivations");
         }
     }

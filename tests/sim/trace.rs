@@ -31,9 +31,9 @@ pub fn input(input: &Input) -> Option<String> {
         },
         Input::Casts { key, ver, .. } => format!("actor {key:?} casts after version {ver}"),
         Input::LastWords { key, .. } => format!("actor {key:?} hands over its final snapshot"),
-        Input::Rest { key, .. } => format!("actor {key:?} may be passivated"),
+        Input::Passivate { key, .. } => format!("actor {key:?} may be passivated"),
         Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
-        Input::Dissolve { me, .. } => format!("go on as {me}"),
+        Input::Reset { me, .. } => format!("go on as {me}"),
         Input::Restore(_) => "takes the records of its disk".to_owned(),
         Input::Locate { .. }
         | Input::Purged(_)
@@ -43,11 +43,11 @@ pub fn input(input: &Input) -> Option<String> {
         | Input::AwaitBackup { .. }
         | Input::Exited { .. }
         | Input::Restart { .. }
-        | Input::Heal
+        | Input::Repair
         | Input::LinkUp
         | Input::LinkDown(_)
         | Input::NotSent(_)
-        | Input::Calm(_)
+        | Input::Synced(_)
         | Input::Leased
         | Input::Mute
         | Input::Quiesce => format!("{input:?}"),
@@ -84,7 +84,7 @@ pub fn message(msg: &Msg) -> String {
             | Answer::Unavailable
             | Answer::NotHosted
             | Answer::Elsewhere(_)
-            | Answer::Condemned(_)
+            | Answer::Quarantined(_)
             | Answer::Unknown => {
                 format!("reply to {token}: {answer:?}")
             }

@@ -60,7 +60,7 @@ impl Cluster {
             self.shard(p, shard, Input::Cancel { token, key });
         }
         if let Some(token) = token {
-            self.books.watchers.asks(p, at, self.now);
+            self.checker.watchers.asks(p, at, self.now);
             self.shard(
                 p,
                 shard,
@@ -83,16 +83,16 @@ impl Cluster {
         (watcher.token, watcher.until) = (None, now + PAUSE_MS);
         if let Some(Reply::Version(count)) = Reply::of(answer) {
             watcher.until = now + ASKED_AGAIN_MS;
-            self.books.watchers.sees(p, count);
+            self.checker.watchers.sees(p, count);
         }
         self.pass(p, Event::Follow(p));
     }
 
     /// A shard reports that the watched key has changed.
     pub(super) fn hear_change(&mut self, p: u64) {
-        let asked_at = self.books.watchers.told(p);
+        let asked_at = self.checker.watchers.told(p);
         self.count(
-            match self.calm_since.is_some() && asked_at > self.calm_since {
+            match self.quiescent_since.is_some() && asked_at > self.quiescent_since {
                 true => "changes notified in quiescent periods",
                 false => "changes notified in other periods",
             },

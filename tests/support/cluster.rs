@@ -35,8 +35,8 @@ impl Cluster {
     }
 
     /// Like `start`, with long failure detection timeouts, for a test in which no node dies.
-    pub(crate) fn calm(count: u8) -> Self {
-        Self::start_with(Sandbox::calm(), count, |spec| spec)
+    pub(crate) fn lenient(count: u8) -> Self {
+        Self::start_with(Sandbox::lenient(), count, |spec| spec)
     }
 
     /// Like `start`, without guardians: a killed node is indistinguishable from a lost machine.

@@ -177,8 +177,8 @@ fn fits(text: &str, pattern: &str) -> bool {
     let Some((start, more)) = pattern.split_once('…') else {
         return text == pattern;
     };
-    text.strip_prefix(start).is_some_and(|rest| {
-        let mut ends = (0..=rest.len()).filter_map(|at| rest.get(at..));
+    text.strip_prefix(start).is_some_and(|tail| {
+        let mut ends = (0..=tail.len()).filter_map(|at| tail.get(at..));
         ends.any(|end| fits(end, more))
     })
 }

@@ -111,8 +111,8 @@ impl Response {
             false => self.header("content-length").and_then(|it| it.parse().ok()),
         };
         let mut piece = String::new();
-        let mut rest = self.socket.by_ref().take(len.unwrap_or(u64::MAX));
-        rest.read_to_string(&mut piece)?;
+        let mut reader = self.socket.by_ref().take(len.unwrap_or(u64::MAX));
+        reader.read_to_string(&mut piece)?;
         match is_chunked {
             true => drop(line(&mut self.socket)?),
             false => self

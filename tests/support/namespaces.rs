@@ -65,7 +65,7 @@ impl Namespaces {
     }
 
     /// Plugs a machine in again.
-    pub(crate) fn heal(&self, name: &str) {
+    pub(crate) fn plug_in(&self, name: &str) {
         let port = port(name);
         self.switch
             .ip(&format!("link set {port} up"))

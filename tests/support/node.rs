@@ -341,7 +341,7 @@ impl Node {
             let parent = stat
                 .rsplit(") ")
                 .next()
-                .and_then(|rest| rest.split(' ').nth(1));
+                .and_then(|tail| tail.split(' ').nth(1));
             let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             parent == Some(&self.pid.to_string()) && line.contains("--guardian")
         };

@@ -26,7 +26,7 @@ static SANDBOXES: AtomicU8 = AtomicU8::new(1);
 pub(crate) struct Sandbox {
     dir: TempDir,
     ip: Ipv4Addr,
-    calm: bool,
+    lenient: bool,
 }
 
 impl Sandbox {
@@ -48,15 +48,15 @@ impl Sandbox {
         Self {
             dir,
             ip,
-            calm: false,
+            lenient: false,
         }
     }
 
     /// A sandbox with a long lease and failure detection timeout. In tests where no node dies, an
     /// overloaded machine must not cause an eviction.
-    pub(crate) fn calm() -> Self {
+    pub(crate) fn lenient() -> Self {
         let mut sandbox = Self::new();
-        sandbox.calm = true;
+        sandbox.lenient = true;
         sandbox
     }
 
@@ -81,7 +81,7 @@ impl Sandbox {
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", self.path("home"))
             .env("STATEKEEPER_DATA", self.path("run"));
-        if self.calm {
+        if self.lenient {
             command
                 .env("STATEKEEPER_LEASE", "10000")
                 .env("STATEKEEPER_SUSPICION", "15000");

@@ -20,9 +20,9 @@ impl World {
 
     /// A node reports a possible loss, so the operations acknowledged before it need not survive.
     pub fn tell_loss(&mut self) {
-        self.books.told = true;
-        self.books.acked.clear();
-        self.books
+        self.ledger.told = true;
+        self.ledger.acked.clear();
+        self.ledger
             .open
             .values_mut()
             .for_each(|(_, before)| before.clear());
@@ -30,16 +30,16 @@ impl World {
 
     /// Records a view that some node reports as decided, and checks V1 and V2.
     pub fn decided(&mut self, view: &View) {
-        let books = &mut self.books;
-        let known = books
+        let ledger = &mut self.ledger;
+        let known = ledger
             .decided
             .entry((view.cluster, view.epoch))
             .or_insert_with(|| view.clone());
         if known != view {
-            books.violated.insert(checks::V1);
+            ledger.violated.insert(checks::V1);
         }
         let of_line = |(line, _): &&(ClusterId, Epoch)| *line == view.cluster;
-        let line: Vec<&View> = books
+        let line: Vec<&View> = ledger
             .decided
             .iter()
             .filter(|(k, _)| of_line(k))
@@ -54,7 +54,7 @@ impl World {
             member.any(|is| is)
         });
         if back {
-            books.violated.insert(checks::V2);
+            ledger.violated.insert(checks::V2);
         }
     }
 
@@ -68,23 +68,23 @@ impl World {
         let view = node.engine().view();
         let me = node.members.me().id.clone();
         let acker = self
-            .books
+            .ledger
             .ackers
             .entry((view.cluster, view.epoch))
             .or_insert(me.clone());
         if *acker != me {
-            self.books.violated.insert(checks::I1);
+            self.ledger.violated.insert(checks::I1);
         }
         let before = self
-            .books
+            .ledger
             .open
             .get(&op)
             .map(|(_, before)| before.clone())
             .unwrap_or_default();
         if !before.iter().all(|o| state.contains(o)) || !state.contains(&op) {
-            self.books.violated.insert(checks::I2);
+            self.ledger.violated.insert(checks::I2);
         }
-        self.books.acked.insert(op);
+        self.ledger.acked.insert(op);
     }
 
     pub fn client_hears(&mut self, at: Place, token: u64, answer: &Answer) {
@@ -96,10 +96,10 @@ impl World {
         };
         match answer {
             Answer::Reply(_) => {
-                self.books.open.remove(&op);
+                self.ledger.open.remove(&op);
             }
             _ => {
-                self.books.open.entry(op).and_modify(|(at, _)| *at = None);
+                self.ledger.open.entry(op).and_modify(|(at, _)| *at = None);
             }
         }
     }
@@ -110,7 +110,7 @@ impl World {
         for (_, node) in self.living() {
             let (me, view) = (&node.members.me().id, node.members.view());
             let serves = node.members.leased_until() > self.now && view.members.len() > 1;
-            let later = self.books.decided.range((view.cluster, view.epoch)..);
+            let later = self.ledger.decided.range((view.cluster, view.epoch)..);
             let of_line = later.take_while(|((line, _), _)| *line == view.cluster);
             if serves && !of_line.into_iter().all(|(_, v)| v.contains(me)) {
                 violated.push(checks::L1);
@@ -151,10 +151,10 @@ impl World {
                     .is_some_and(|(_, _, d, ..)| d.contains(op))
             })
         };
-        if !self.books.too_many && !self.books.acked.iter().all(survives) {
+        if !self.ledger.too_many && !self.ledger.acked.iter().all(survives) {
             violated.push(checks::I2);
         }
-        self.books.violated.extend(violated);
+        self.ledger.violated.extend(violated);
         if self.lossy && self.is_well() {
             self.lossy = false;
         }

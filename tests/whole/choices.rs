@@ -24,7 +24,7 @@ pub enum Action {
     Connect(Place, Place),
     Forget(Place, Place),
     Leave(Place),
-    Rest(Place),
+    Passivate(Place),
 }
 
 impl Cfg {
@@ -48,7 +48,7 @@ impl Cfg {
             next_op: 0,
             ordered: Default::default(),
             dialled: Default::default(),
-            books: Books::default(),
+            ledger: Ledger::default(),
         };
         for at in 0..self.nodes {
             self.start(&mut w, at);
@@ -98,7 +98,7 @@ impl Cfg {
     /// Whether the run is over, and has been undisturbed long enough to recover.
     fn is_due(&self, w: &World) -> bool {
         w.ticks == self.ticks
-            && w.disturbed + self.heal_ticks <= w.ticks
+            && w.disturbed + self.recovery_ticks <= w.ticks
             && w.ordered.len() == w.budget.connects.len()
             && w.living().count() >= if self.reckless { self.nodes } else { 2 }
     }
@@ -135,11 +135,11 @@ impl Model for Cfg {
     }
 
     fn actions(&self, w: &World, acts: &mut Vec<Action>) {
-        if w.ticks >= self.ticks || !w.books.violated.is_empty() {
+        if w.ticks >= self.ticks || !w.ledger.violated.is_empty() {
             return;
         }
         let b = &w.budget;
-        let early = w.ticks + self.heal_ticks <= self.ticks;
+        let early = w.ticks + self.recovery_ticks <= self.ticks;
         let mut fine = false;
         if early {
             if b.holds > 0 {
@@ -182,10 +182,12 @@ impl Model for Cfg {
             if b.leaves > 0 && self.may_lose(w) {
                 acts.extend(living().map(Action::Leave));
             }
-            if b.rests > 0 {
+            if b.passivations > 0 {
                 let idle = |(p, n): (Place, &Node)| {
                     let gen_ = n.engine().owns(&key())?;
-                    n.engine().may_rest(&key(), gen_).then_some(Action::Rest(p))
+                    n.engine()
+                        .may_passivate(&key(), gen_)
+                        .then_some(Action::Passivate(p))
                 };
                 acts.extend(w.living().filter_map(idle));
             }
@@ -213,9 +215,9 @@ impl Model for Cfg {
             }
             Action::Crash(at) => {
                 w.budget.crashes -= 1;
-                w.books.too_many |= w.lossy;
+                w.ledger.too_many |= w.lossy;
                 w.lossy = true;
-                w.books.crashed = Some(w.now);
+                w.ledger.crashed = Some(w.now);
                 w.unwitnessed = w.node(at).map(|n| n.members.me().id.clone());
                 w.end(at);
             }
@@ -225,7 +227,7 @@ impl Model for Cfg {
                 for at in 0..PLACES {
                     self.members(&mut w, at, members::Input::Died(dead.clone()));
                 }
-                w.books.died = true;
+                w.ledger.died = true;
             }
             Action::Restart(at) => {
                 w.budget.restarts -= 1;
@@ -269,9 +271,9 @@ impl Model for Cfg {
                     },
                 );
             }
-            Action::Rest(at) => {
-                w.budget.rests -= 1;
-                self.rest(&mut w, at);
+            Action::Passivate(at) => {
+                w.budget.passivations -= 1;
+                self.passivate(&mut w, at);
             }
         }
         w.disturbed = w.ticks;
@@ -282,50 +284,50 @@ impl Model for Cfg {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(checks::I1, |_, w: &World| {
-                !w.books.violated.contains(checks::I1)
+                !w.ledger.violated.contains(checks::I1)
             }),
             Property::always(checks::I2, |_, w: &World| {
-                !w.books.violated.contains(checks::I2)
+                !w.ledger.violated.contains(checks::I2)
             }),
             Property::always(checks::I3, |_, w: &World| {
-                !w.books.violated.contains(checks::I3)
+                !w.ledger.violated.contains(checks::I3)
             }),
             Property::always(checks::V1, |_, w: &World| {
-                !w.books.violated.contains(checks::V1)
+                !w.ledger.violated.contains(checks::V1)
             }),
             Property::always(checks::V2, |_, w: &World| {
-                !w.books.violated.contains(checks::V2)
+                !w.ledger.violated.contains(checks::V2)
             }),
             Property::always(checks::V3, |_, w: &World| {
-                !w.books.violated.contains(checks::V3)
+                !w.ledger.violated.contains(checks::V3)
             }),
             Property::always(checks::L1, |_, w: &World| {
-                !w.books.violated.contains(checks::L1)
+                !w.ledger.violated.contains(checks::L1)
             }),
             Property::always(checks::UNBROKEN, |_, w: &World| {
-                !w.books.violated.contains(checks::UNBROKEN)
+                !w.ledger.violated.contains(checks::UNBROKEN)
             }),
             Property::always(checks::I4, |cfg: &Cfg, w: &World| {
-                !cfg.heals || !cfg.is_due(w) || w.is_well() && w.books.open.is_empty()
+                !cfg.heals || !cfg.is_due(w) || w.is_well() && w.ledger.open.is_empty()
             }),
             Property::sometimes(goals::ANSWERED, |cfg: &Cfg, w: &World| {
-                w.books.acked.len() == usize::from(cfg.budget.requests)
+                w.ledger.acked.len() == usize::from(cfg.budget.requests)
             }),
             Property::sometimes(goals::RECOVERED, |cfg: &Cfg, w: &World| {
                 cfg.is_due(w) && w.is_well()
             }),
             Property::sometimes(goals::REJOINED, |_, w: &World| {
-                w.books.rejoined && w.is_well() && w.living().count() == PLACES
+                w.ledger.rejoined && w.is_well() && w.living().count() == PLACES
             }),
             Property::sometimes(goals::WITNESSED, |_, w: &World| {
                 let early = |at: Millis| w.now < at + TIMINGS.promise;
-                w.books.died && w.books.crashed.is_some_and(early) && w.is_well()
+                w.ledger.died && w.ledger.crashed.is_some_and(early) && w.is_well()
             }),
             Property::always(checks::C1, |_, w: &World| {
-                !w.books.violated.contains(checks::C1)
+                !w.ledger.violated.contains(checks::C1)
             }),
-            Property::sometimes(goals::TOLD, |_, w: &World| w.books.told),
-            Property::sometimes(goals::LEFT, |_, w: &World| w.books.left),
+            Property::sometimes(goals::TOLD, |_, w: &World| w.ledger.told),
+            Property::sometimes(goals::LEFT, |_, w: &World| w.ledger.left),
         ]
     }
 }

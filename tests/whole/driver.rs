@@ -96,10 +96,10 @@ impl Cfg {
                     w.files[at] = memory;
                 }
                 members::Effect::Refused { .. } => {
-                    w.books.violated.insert(checks::UNBROKEN);
+                    w.ledger.violated.insert(checks::UNBROKEN);
                 }
                 members::Effect::Left => {
-                    w.books.left = true;
+                    w.ledger.left = true;
                     w.end(at);
                     return;
                 }
@@ -123,14 +123,14 @@ impl Cfg {
 
     /// Ends an incarnation: its connections and its state are gone.
     fn rejoin(&self, w: &mut World, at: Place, old: &NodeId, me: &Member) {
-        w.books.rejoined = true;
+        w.ledger.rejoined = true;
         w.lossy = true;
         w.disturbed = w.ticks;
         w.incarnations[at] = me.id.incarnation;
         w.unlink(old, false);
         let Some(node) = w.node(at) else { return };
         let view = node.members.view().clone();
-        w.post(&me.id, true, Item::Dissolve(view));
+        w.post(&me.id, true, Item::Reset(view));
     }
 
     /// Gives the shard one input.
@@ -154,7 +154,7 @@ impl Cfg {
                     direct: None,
                 }
             } else if node.shard.next_deadline() == Deadline::Now {
-                Input::Heal
+                Input::Repair
             } else {
                 return;
             };
@@ -199,15 +199,15 @@ impl Cfg {
                 let left = Vec::new();
                 self.shard(w, at, Input::Install { view, left });
             }
-            Item::Dissolve(view) => {
+            Item::Reset(view) => {
                 let me = lane.to.clone();
-                self.shard(w, at, Input::Dissolve { me, view });
+                self.shard(w, at, Input::Reset { me, view });
             }
             Item::Leased => self.shard(w, at, Input::Leased),
             Item::Progress(epoch, complete) => {
                 self.members(w, at, members::Input::Synced { epoch, complete });
                 if complete {
-                    self.shard(w, at, Input::Calm(epoch));
+                    self.shard(w, at, Input::Synced(epoch));
                 }
             }
         }
@@ -230,7 +230,7 @@ impl Cfg {
             }
         }
         // Clients whose request failed or was lost retry on the next node.
-        for (op, (asked, _)) in w.books.open.clone() {
+        for (op, (asked, _)) in w.ledger.open.clone() {
             let lost = asked.is_none_or(|at| {
                 w.node(at)
                     .is_none_or(|n| n.asked.values().all(|o| *o != op))
@@ -246,19 +246,19 @@ impl Cfg {
     }
 
     /// Passivates the node's actor, as after an idle timeout.
-    pub fn rest(&self, w: &mut World, at: Place) {
+    pub fn passivate(&self, w: &mut World, at: Place) {
         let Some(node) = w.node(at) else { return };
         let (view, me) = (node.engine().view(), &node.members.me().id);
         // This owner has no answers outstanding, so another node may answer next in this epoch.
         let (of, me) = ((view.cluster, view.epoch), me.clone());
         if let Some(gen_) = node.engine().owns(&key()) {
-            if w.books.ackers.get(&of) == Some(&me) {
-                w.books.ackers.remove(&of);
+            if w.ledger.ackers.get(&of) == Some(&me) {
+                w.ledger.ackers.remove(&of);
             }
             self.shard(
                 w,
                 at,
-                Input::Rest {
+                Input::Passivate {
                     key: key(),
                     gen_,
                     words: None,
@@ -268,8 +268,8 @@ impl Cfg {
     }
 
     pub fn request(&self, w: &mut World, at: Place, op: u8, again: bool) {
-        let acked = w.books.acked.clone();
-        w.books.open.entry(op).or_insert((None, acked)).0 = Some(at);
+        let acked = w.ledger.acked.clone();
+        w.ledger.open.entry(op).or_insert((None, acked)).0 = Some(at);
         let token = w.now.0 * 10 + u64::from(op);
         if let Some(node) = w.nodes[at].as_mut() {
             Arc::make_mut(node).asked.insert(token, op);
@@ -363,7 +363,7 @@ impl World {
                     self.post(&me, false, Item::Progress(epoch, complete));
                 }
                 Effect::Broken(_) | Effect::Refused { .. } => {
-                    self.books.violated.insert(checks::UNBROKEN);
+                    self.ledger.violated.insert(checks::UNBROKEN);
                 }
                 Effect::Start { .. }
                 | Effect::Stop { .. }

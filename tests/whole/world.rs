@@ -104,7 +104,7 @@ pub enum Item {
     Control(members::Msg),
     Shard(ClusterId, Epoch, engine::Msg),
     Install(View),
-    Dissolve(View),
+    Reset(View),
     Leased,
     Progress(Epoch, bool),
 }
@@ -124,7 +124,7 @@ pub struct Budget {
     pub forgets: u8,
     pub leaves: u8,
     /// An idle actor is passivated.
-    pub rests: u8,
+    pub passivations: u8,
     /// Who connects to whom.
     pub connects: &'static [(Place, Place)],
 }
@@ -147,14 +147,14 @@ pub struct Cfg {
     pub budget: Budget,
     /// The length of a run, and the time allowed for recovery after the last disturbance.
     pub ticks: u8,
-    pub heal_ticks: u8,
+    pub recovery_ticks: u8,
     pub partition_ticks: u64,
     pub planted: Planted,
 }
 
 /// The ledger of decided views and acknowledged operations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Books {
+pub struct Ledger {
     pub decided: BTreeMap<(ClusterId, Epoch), View>,
     pub ackers: BTreeMap<(ClusterId, Epoch), NodeId>,
     /// The clients' pending operations: the node of each, and the operations acknowledged before it
@@ -201,7 +201,7 @@ pub struct World {
     /// The `connect` commands issued so far, and those of them that wait for a connection.
     pub ordered: BTreeSet<(Place, Place)>,
     pub dialled: BTreeSet<(Place, Place)>,
-    pub books: Books,
+    pub ledger: Ledger,
 }
 
 impl World {

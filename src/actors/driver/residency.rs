@@ -28,7 +28,7 @@ impl Driver {
             self.offer(idler, false);
         }
         for (key, gen_) in take(&mut self.stateless) {
-            self.rest(&key, gen_);
+            self.try_passivate(&key, gen_);
         }
         for (instance, to) in self
             .mover
@@ -58,7 +58,7 @@ impl Driver {
     }
 
     /// Offers an actor for passivation, unless it has received a call since it was chosen.
-    pub(super) fn rest(&mut self, key: &Key, gen_: Epoch) {
+    pub(super) fn try_passivate(&mut self, key: &Key, gen_: Epoch) {
         // A move passivates the actor itself.
         if !self.shard.engine().is_moving(key) {
             self.while_closed(key, gen_, Self::passivate);
@@ -87,14 +87,14 @@ impl Driver {
     fn offer(&mut self, idler: Idler, is_pressed: bool) {
         let key = &idler.key;
         if let Some(gen_) = idler.gen_.or_else(|| self.shard.engine().owns(key)) {
-            self.rest(key, gen_);
+            self.try_passivate(key, gen_);
             if is_pressed && idler.gen_.is_some() && self.shard.engine().is_idle(key) {
                 self.while_closed(key, gen_, Self::unload);
             }
         }
-        let rests = self.shard.engine().owns(key).is_none()
+        let is_passivated = self.shard.engine().owns(key).is_none()
             && self.handle.residents.get(key.borrowed()).is_none();
-        self.servers.looked_at(idler, rests);
+        self.servers.looked_at(idler, is_passivated);
     }
 
     /// Completes a move if its actor is idle. Returns whether the move has ended, with or without
@@ -132,12 +132,12 @@ impl Driver {
     fn passivate(&mut self, key: &Key, gen_: Epoch) {
         let server = self.servers.get(key, gen_);
         // The final snapshot copies the whole state, so do the cheap checks first.
-        if !self.shard.keeps_awake(key)
-            && self.shard.engine().may_rest(key, gen_)
+        if !self.shard.keeps_active(key)
+            && self.shard.engine().may_passivate(key, gen_)
             && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())
         {
             let key = key.clone();
-            self.step(Input::Rest { key, gen_, words });
+            self.step(Input::Passivate { key, gen_, words });
         }
     }
 

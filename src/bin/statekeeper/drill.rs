@@ -22,7 +22,7 @@ use crate::{cluster, players, render};
 /// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);
 /// The timeout for the repair (re-replication) of all copies.
-const HEAL_MAX: Duration = Duration::from_secs(120);
+const REPAIR_MAX: Duration = Duration::from_secs(120);
 /// The timeout for a service manager to restart the node.
 const RETURN_MAX: Duration = Duration::from_secs(30);
 
@@ -109,19 +109,19 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
         let _ = load.end().await;
         return Err(format!("no drill, {name} was not killed: {why}"));
     }
-    let mut healed = heal(node, epoch, killed).await;
+    let mut repaired = wait_for_repair(node, epoch, killed).await;
     if node.vitals().nodes_lost == lost {
-        healed = Err(format!("{name} was not seen to exit; see its log"));
+        repaired = Err(format!("{name} was not seen to exit; see its log"));
     }
     let counts = load.end().await;
     let again = start_again(node, victim).await;
-    match (healed, counts) {
-        (Ok(healed), Ok(counts)) if counts.lost + counts.twice == 0 => {
-            Ok(report(name, &counts, healed, again))
+    match (repaired, counts) {
+        (Ok(repaired), Ok(counts)) if counts.lost + counts.twice == 0 => {
+            Ok(report(name, &counts, repaired, again))
         }
-        (Ok(healed), Ok(counts)) => Err(format!(
+        (Ok(repaired), Ok(counts)) => Err(format!(
             "THE DRILL HAS FAILED; keep the logs of all nodes, and report this: {}",
-            report(name, &counts, healed, again).join("; ")
+            report(name, &counts, repaired, again).join("; ")
         )),
         (Err(why), _) | (_, Err(why)) => Err(format!("the drill was aborted: {why}; {again}")),
     }
@@ -129,9 +129,9 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
 
 /// Waits until the cluster serves in a later view than `epoch` and has repaired its copies. Returns
 /// a line with the time since the kill.
-async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
+async fn wait_for_repair(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
     let has_gone_on = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
-    let view = timeout(HEAL_MAX, node.wait_for(has_gone_on)).await;
+    let view = timeout(REPAIR_MAX, node.wait_for(has_gone_on)).await;
     let view = view.map_err(|_| "the cluster has not failed over; 'view' says why".to_owned())?;
     let backups = node.vitals().backups;
     if view.members.len() as u64 <= backups {
@@ -139,7 +139,7 @@ async fn heal(node: &Node, epoch: u64, killed: Instant) -> Result<String, String
             "a copy is missing until that node is back: the others are too few for {backups} backups"
         ));
     }
-    node.wait_safe(HEAL_MAX)
+    node.wait_safe(REPAIR_MAX)
         .await
         .map_err(|why| why.to_string())?;
     Ok(format!("all copies back after {} ms", ms(killed.elapsed())))
@@ -163,7 +163,7 @@ async fn start_again(node: &Node, victim: &Victim) -> String {
         _ => Err(victim.how_to_start()),
     };
     match started {
-        Ok(()) => match node.wait_safe(HEAL_MAX).await {
+        Ok(()) => match node.wait_safe(REPAIR_MAX).await {
             Ok(()) => format!("{name} runs again"),
             Err(why) => format!("{name} runs again; {why}"),
         },
@@ -171,7 +171,7 @@ async fn start_again(node: &Node, victim: &Victim) -> String {
     }
 }
 
-fn report(victim: &NodeName, counts: &Counts, healed: String, again: String) -> Vec<String> {
+fn report(victim: &NodeName, counts: &Counts, repaired: String, again: String) -> Vec<String> {
     let Counts {
         rewards,
         lost,
@@ -186,7 +186,7 @@ fn report(victim: &NodeName, counts: &Counts, healed: String, again: String) -> 
         ),
         format!("longest wait for an answer: {} ms", ms(*longest)),
         format!("{rewards} rewards: {lost} lost, {twice} counted twice"),
-        healed,
+        repaired,
         again,
     ]
 }

@@ -56,25 +56,25 @@ pub(crate) fn is_blank(c: char) -> bool {
 /// Normalizes a line. `is_edge` selects the characters that end a word.
 pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
     let mut mended = String::with_capacity(line.len());
-    let mut rest = line.trim_start_matches(is_invisible);
+    let mut remainder = line.trim_start_matches(is_invisible);
     // If one single quote is unclosed, so are all later ones. Searching again each time would take
     // quadratic time.
     let mut is_stray = false;
     // Each iteration starts where a word may start.
-    while let Some(first) = rest.chars().next() {
-        let after = &rest[first.len_utf8()..];
+    while let Some(first) = remainder.chars().next() {
+        let after = &remainder[first.len_utf8()..];
         let string = match is_edge(first) || is_stray && is_single(first) {
             true => None,
-            false => quoted(rest, is_edge),
+            false => quoted(remainder, is_edge),
         };
-        rest = if is_edge(first) {
+        remainder = if is_edge(first) {
             mended.push(first);
             after
         } else if let Some(bracket) = bracket(&mended, first, after) {
             mended.push_str(bracket);
             after
         } else if let Some((quote, content, after)) = string {
-            let is_straight = rest.starts_with(quote);
+            let is_straight = remainder.starts_with(quote);
             let content = match is_straight {
                 true => content.to_owned(),
                 false => content.replace(is_break, ""),
@@ -83,12 +83,13 @@ pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
             after
         } else {
             is_stray |= is_single(first);
-            let (word, after) = rest.split_at(rest.find(is_edge).unwrap_or(rest.len()));
+            let (word, after) =
+                remainder.split_at(remainder.find(is_edge).unwrap_or(remainder.len()));
             let word = word.trim_end_matches(is_invisible).replace(is_break, "");
             mended.push_str(&dashed(&word));
             after
         };
-        rest = rest.trim_start_matches(is_invisible);
+        remainder = remainder.trim_start_matches(is_invisible);
     }
     mended
 }

@@ -359,9 +359,9 @@ mod tests {
         }
         let begin = players(&node, "p", None, 20).await.unwrap();
         assert_eq!((begin.first.len(), begin.more), (20, 10));
-        let rest = players(&node, "p", Some(&begin.first[19]), 20).await;
-        let rest = rest.unwrap();
-        assert_eq!((rest.first[0].as_str(), rest.more), ("p20", 0));
+        let remainder = players(&node, "p", Some(&begin.first[19]), 20).await;
+        let remainder = remainder.unwrap();
+        assert_eq!((remainder.first[0].as_str(), remainder.more), ("p20", 0));
         let one = players(&node, "p2", None, 20).await.unwrap();
         assert_eq!(one.first.len(), 10);
     }

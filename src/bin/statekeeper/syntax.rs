@@ -40,9 +40,9 @@ pub(crate) fn words(line: &str) -> Result<Vec<Word>, String> {
     let head = line.find(|c: char| !is_name(c) && !is_break(c));
     let head = head.unwrap_or(line.len());
     match line[head..].strip_prefix('(') {
-        Some(rest) if head > 0 => {
+        Some(remainder) if head > 0 => {
             let mut words = vec![plain(&line[..head].replace(is_break, ""), false)];
-            words.extend(arguments(&pasted::mended(rest, ends_term))?);
+            words.extend(arguments(&pasted::mended(remainder, ends_term))?);
             Ok(words)
         }
         Some(_) | None => own(&pasted::mended(line, char::is_whitespace)),
@@ -52,14 +52,17 @@ pub(crate) fn words(line: &str) -> Result<Vec<Word>, String> {
 /// The line without the prompt that was copied with it: `(app_node1@host)6> `, or `6> ` of a node without a name, or `app_node1> ` as
 /// in some texts.
 fn without_prompt(line: &str) -> &str {
-    let end = match line.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
-        Some((name, rest)) if name.contains('@') => rest,
+    let end = match line
+        .strip_prefix('(')
+        .and_then(|remainder| remainder.split_once(')'))
+    {
+        Some((name, remainder)) if name.contains('@') => remainder,
         _ => line,
     };
     let is_prompt = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | '@');
-    let rest = end.trim_start_matches(is_prompt);
-    match rest.strip_prefix('>') {
-        Some(command) if rest.len() < end.len() => command.trim_start(),
+    let remainder = end.trim_start_matches(is_prompt);
+    match remainder.strip_prefix('>') {
+        Some(command) if remainder.len() < end.len() => command.trim_start(),
         _ => line,
     }
 }
@@ -136,25 +139,28 @@ fn plain(text: &str, bare: bool) -> Word {
 /// Splits the shell's own syntax at whitespace, up to a comment.
 fn own(line: &str) -> Result<Vec<Word>, String> {
     let mut words = Vec::new();
-    let mut rest = line.trim_start();
-    while let Some(first) = rest.chars().next() {
+    let mut remainder = line.trim_start();
+    while let Some(first) = remainder.chars().next() {
         match first {
             '#' | '%' => break,
             '"' => {
-                let mut chars = rest[1..].chars().peekable();
+                let mut chars = remainder[1..].chars().peekable();
                 words.push(plain(&string(&mut chars, '"')?, false));
                 if chars.peek().is_some_and(|c| !c.is_whitespace()) {
                     return Err("a space is missing after the closing quote".to_owned());
                 }
-                rest = &rest[rest.len() - chars.map(char::len_utf8).sum::<usize>()..];
+                remainder =
+                    &remainder[remainder.len() - chars.map(char::len_utf8).sum::<usize>()..];
             }
             _ => {
-                let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-                words.push(plain(&rest[..end], true));
-                rest = &rest[end..];
+                let end = remainder
+                    .find(char::is_whitespace)
+                    .unwrap_or(remainder.len());
+                words.push(plain(&remainder[..end], true));
+                remainder = &remainder[end..];
             }
         }
-        rest = rest.trim_start();
+        remainder = remainder.trim_start();
     }
     Ok(words)
 }
@@ -201,10 +207,10 @@ fn hexadecimal(chars: &mut Peekable<Chars<'_>>) -> Result<char, String> {
 }
 
 /// The arguments of a call, from after its opening parenthesis to the end of the line.
-fn arguments(rest: &str) -> Result<Vec<Word>, String> {
+fn arguments(remainder: &str) -> Result<Vec<Word>, String> {
     let mut typed = vec![String::new()];
     let mut depth = 0_usize;
-    let mut chars = rest.chars();
+    let mut chars = remainder.chars();
     let mut closed = false;
     while let Some(c) = chars.next() {
         match c {

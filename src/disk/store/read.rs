@@ -218,7 +218,7 @@ fn one(
                 true => durable.filter(|_| !is_last).unwrap_or(len),
                 false => durable.unwrap_or(0),
             };
-            window.read_rest(&mut read, durable, &mut take);
+            window.read_to_end(&mut read, durable, &mut take);
             break (len, durable);
         }
         window.read_whole(&mut read, &mut take);
@@ -239,8 +239,8 @@ fn one(
 /// Reads up to `len` bytes of a file from `start` on, and says whether a block among them is unreadable.
 fn load(path: &Path, start: usize, len: usize) -> io::Result<(Vec<u8>, bool)> {
     let (start, mut bytes) = (start as u64, Vec::new());
-    let rest = fs::metadata(path).map_or(0, |it| it.len().saturating_sub(start));
-    let expected = rest.min(len as u64);
+    let remaining = fs::metadata(path).map_or(0, |it| it.len().saturating_sub(start));
+    let expected = remaining.min(len as u64);
     bytes.reserve_exact(expected as usize);
     let read = File::open(path).and_then(|mut file| {
         file.seek(SeekFrom::Start(start))?;

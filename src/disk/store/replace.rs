@@ -93,7 +93,7 @@ impl Store {
     }
 
     /// Sets aside the files that remain after an external change. The previous stores stay.
-    pub(super) fn set_rest_aside(&mut self) -> Result<(), Error> {
+    pub(super) fn set_remainder_aside(&mut self) -> Result<(), Error> {
         self.has_records = !files::numbers(&self.dir).is_ok_and(|files| files.is_empty());
         self.retire(ASIDE).map(drop)
     }

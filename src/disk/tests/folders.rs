@@ -143,7 +143,7 @@ fn a_store_directory_that_is_replaced_while_it_is_open_is_left_as_it_is() {
 }
 
 #[test]
-fn a_store_notices_files_that_are_overwritten_or_removed_and_sets_only_a_rest_aside() {
+fn a_store_notices_overwritten_or_removed_files_and_sets_only_remaining_ones_aside() {
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     fs::create_dir(&data).unwrap();
@@ -157,12 +157,12 @@ fn a_store_notices_files_that_are_overwritten_or_removed_and_sets_only_a_rest_as
         (&|| fs::remove_file(&first), false),
         (&|| fs::write(&first, "an older copy"), true),
     ];
-    for (harm, has_rest) in harms {
+    for (harm, has_remainder) in harms {
         store.close().unwrap();
         assert!(!store.look_at_files().unwrap());
         harm().unwrap();
         assert!(store.look_at_files().unwrap() && store.has_lost());
-        assert_eq!(dir.join("aside-1").exists(), has_rest);
+        assert_eq!(dir.join("aside-1").exists(), has_remainder);
     }
     drop(store);
     assert_eq!(Place::take(&data, &NodeName::new("a@h")).unwrap().id(), id);

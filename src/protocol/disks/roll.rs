@@ -299,11 +299,11 @@ impl<'a> RecoveryPlan<'a> {
             let absent = Vec::from_iter(absent.map(|it| self.look_for(it, outage, view.epoch)));
             // If a store lacks copies, another one may have the only copy of a key. Then the outage lasts until the disks have all copies.
             let lacks_some = absent.iter().any(|it| !it.has_all);
-            let rest = lacks_some.then(|| Outage {
+            let remainder = lacks_some.then(|| Outage {
                 absent,
                 ..outage.clone()
             });
-            view.continue_outage(outage.since, rest);
+            view.continue_outage(outage.since, remainder);
         }
     }
 
@@ -318,7 +318,8 @@ impl<'a> RecoveryPlan<'a> {
                 && manifest.changes >= absent.changes;
             let is_in_memory = absent.back.as_ref() == Some(incarnation) && self.has_memory(store);
             // The member had just joined, and vanished before its first checkpoint.
-            let had_nothing = absent.changes == 0 && is_at_rest(store) && !found.has_refused;
+            let had_nothing =
+                absent.changes == 0 && is_stopped_and_intact(store) && !found.has_refused;
             absent.store == Some(store.id) && (is_on_disk || is_in_memory || had_nothing)
         });
         // A base from within the outage says nothing about the keys that are waiting.
@@ -384,7 +385,7 @@ impl<'a> RecoveryPlan<'a> {
     /// Whether that member had just joined, so that no manifest records a change on its disk, and
     /// its store is present with all that it ever had.
     fn had_nothing(&self, entry: &MemberEntry) -> bool {
-        entry.changes == 0 && self.stores_of(entry).any(is_at_rest)
+        entry.changes == 0 && self.stores_of(entry).any(is_stopped_and_intact)
     }
 
     fn is_behind(&self, store: &StoreInfo, entry: &MemberEntry) -> bool {
@@ -472,7 +473,7 @@ fn merged<'a>(manifests: impl Iterator<Item = &'a Manifest>) -> Vec<MemberEntry>
 
 /// Whether the store's node has lost its memory, and the store has everything that was written to
 /// it.
-fn is_at_rest(store: &StoreInfo) -> bool {
+fn is_stopped_and_intact(store: &StoreInfo) -> bool {
     !store.has_memory && store.is_read != Some(false) && !store.found.is_damaged
 }
 

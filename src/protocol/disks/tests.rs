@@ -196,7 +196,7 @@ fn a_node_that_was_paused_in_a_checkpoint_still_writes_its_final_one() {
 }
 
 #[test]
-fn blanks_wait_for_all_disks_but_not_for_one_that_is_given_up() {
+fn tombstones_wait_for_all_disks_but_not_for_one_that_is_given_up() {
     let purged_after = |hanging: &[usize], time| {
         let mut three = Three::new();
         three.hanging = hanging.to_vec();

@@ -94,11 +94,11 @@ impl Barrier {
     }
 
     /// Clears the state that no later step depends on, for the model checker.
-    pub(super) fn forget_history(&mut self, has_blanks: bool) {
+    pub(super) fn forget_history(&mut self, has_tombstones: bool) {
         if self.complete {
             self.done_from.clear();
         }
-        if !has_blanks {
+        if !has_tombstones {
             (self.clean_here, self.clean_everywhere) = (false, false);
         }
     }

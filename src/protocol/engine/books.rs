@@ -3,7 +3,7 @@
 //!
 //! Rule: **Pending requests** (owner).
 //!
-//! [`Books`] owns the counters and their limits, and touches nothing else. No other rule counts:
+//! [`PendingRequests`] owns the counters and their limits, and touches nothing else. No other rule counts:
 //! only this type can create a [`Pending`], a [`Handled`] or a [`Question`] or change its size, and
 //! it consumes the value at the end. These values are not drop guards: that would need a shared
 //! counter, and the models clone and hash a shard.
@@ -109,7 +109,7 @@ impl Pending {
             | Answer::NotHosted
             | Answer::Unknown
             | Answer::Elsewhere(_)
-            | Answer::Condemned(_) => answer,
+            | Answer::Quarantined(_) => answer,
         }
     }
 }
@@ -166,7 +166,7 @@ impl Question {
 
 /// Counts and limits the pending requests, replies and queries of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Books {
+pub(super) struct PendingRequests {
     /// The number of pending requests.
     pending: usize,
     pending_max: usize,
@@ -182,7 +182,7 @@ pub(super) struct Books {
     issuer: Issuer,
 }
 
-impl Books {
+impl PendingRequests {
     pub(super) fn new(issuer: Issuer, pending_max: usize) -> Self {
         Self {
             pending: 0,

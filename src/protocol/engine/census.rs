@@ -26,7 +26,7 @@
 //!
 //! Rule: **Key scan** (directory).
 //!
-//! [`Censuses`] owns the running scans. [`Lister`] only reads the context and the slots.
+//! [`KeyScans`] owns the running scans. [`Lister`] only reads the context and the slots.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -37,7 +37,7 @@ use super::messages::{Answer, Msg};
 use super::selection::{Page, Selection};
 use super::slots::{Slot, Slots};
 use crate::protocol::defect::Defect;
-use crate::protocol::snapshot::is_blank;
+use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Kind, NodeId};
 
 /// The page size: about how many of its own keys the scanning node has in the range that it
@@ -45,7 +45,7 @@ use crate::protocol::types::{Kind, NodeId};
 const PAGE: u64 = 4_096;
 
 /// The most concurrent scans of a shard. Further scans are refused.
-pub(crate) const CENSUSES_MAX: usize = 16;
+pub(crate) const SCANS_MAX: usize = 16;
 
 /// The ticks before a request for backups is first retransmitted. The wait then doubles
 /// (exponential backoff), since each request causes a large answer.
@@ -56,13 +56,13 @@ const PATIENCE: u64 = 100;
 
 /// The running key scans.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Censuses {
-    by_token: BTreeMap<u64, Census>,
+pub(super) struct KeyScans {
+    by_token: BTreeMap<u64, KeyScan>,
 }
 
 /// A running key scan.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Census {
+struct KeyScan {
     kind: Kind,
     hashes: Range<u64>,
     selection: Selection,
@@ -74,16 +74,16 @@ struct Census {
     heard: BTreeMap<NodeId, Page>,
 }
 
-impl Censuses {
+impl KeyScans {
     pub(super) fn tokens(&self) -> Vec<u64> {
         self.by_token.keys().copied().collect()
     }
 
     /// Forgets all answers, since the keys may have other homes in a new view.
     pub(super) fn forget_answers(&mut self) {
-        for census in self.by_token.values_mut() {
-            census.heard.clear();
-            census.again = 0;
+        for scan in self.by_token.values_mut() {
+            scan.heard.clear();
+            scan.again = 0;
         }
     }
 
@@ -98,7 +98,7 @@ impl Censuses {
 /// The key scan rule, with everything that it may read.
 pub(super) struct Lister<'a> {
     pub(super) cx: &'a Context,
-    pub(super) censuses: &'a mut Censuses,
+    pub(super) scans: &'a mut KeyScans,
     pub(super) slots: &'a Slots,
 }
 
@@ -113,10 +113,10 @@ impl Lister<'_> {
         selection: Selection,
         out: &mut dyn Effects,
     ) {
-        if self.censuses.by_token.len() >= CENSUSES_MAX {
+        if self.scans.by_token.len() >= SCANS_MAX {
             return out.answer(token, Answer::Overloaded);
         }
-        let census = Census {
+        let scan = KeyScan {
             kind,
             hashes: from..self.end(from, PAGE),
             selection,
@@ -124,18 +124,16 @@ impl Lister<'_> {
             again: 0,
             heard: BTreeMap::new(),
         };
-        self.censuses.by_token.insert(token, census);
+        self.scans.by_token.insert(token, scan);
         self.ask(leased, token, out);
     }
 
     /// Retransmits the requests of all scans, and drops the scans that have timed out. The driver
     /// reports the timeout to their clients.
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
-        let all = &mut self.censuses.by_token;
-        all.retain(|_, census| self.cx.tick - census.since < PATIENCE);
-        let due = all
-            .iter()
-            .filter(|(_, census)| census.again <= self.cx.tick);
+        let all = &mut self.scans.by_token;
+        all.retain(|_, scan| self.cx.tick - scan.since < PATIENCE);
+        let due = all.iter().filter(|(_, scan)| scan.again <= self.cx.tick);
         for token in due.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.ask(leased, token, out);
         }
@@ -164,7 +162,7 @@ impl Lister<'_> {
                 .filter(|(hash, _)| hashes.contains(hash))?;
             let (key, slot) = table.content_at(place)?;
             let is_wanted = selection.backups || key.kind() == kind;
-            (is_wanted && !is_blank(slot.data())).then(|| (key.with(hash), slot))
+            (is_wanted && !is_tombstone(slot.data())).then(|| (key.with(hash), slot))
         };
         let servers = (0..table.places())
             .filter_map(server_at)
@@ -203,16 +201,16 @@ impl Lister<'_> {
         mut page: Page,
         out: &mut dyn Effects,
     ) -> bool {
-        let Some(census) = self.censuses.by_token.get_mut(&token) else {
+        let Some(scan) = self.scans.by_token.get_mut(&token) else {
             return false;
         };
-        let Census {
+        let KeyScan {
             kind,
             hashes,
             selection,
             heard,
             ..
-        } = census;
+        } = scan;
         if page.count.is_none() {
             let to = page.to.min(hashes.end);
             page.keys
@@ -239,7 +237,7 @@ impl Lister<'_> {
                 true => !self.cx.proof.is_needless(),
                 false => self.cx.proof.concerns(*kind),
             };
-            self.censuses.by_token.remove(&token);
+            self.scans.by_token.remove(&token);
             out.push(Effect::Listed { token, page });
         }
         is_shorter
@@ -256,35 +254,30 @@ impl Lister<'_> {
     /// the range.
     fn ask(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
         let me = self.cx.layout.me();
-        if let Some(census) = self.censuses.by_token.get(&token)
-            && !census.heard.contains_key(me)
-            && let Some(page) = self.page(
-                leased,
-                census.kind,
-                census.hashes.clone(),
-                &census.selection,
-            )
+        if let Some(scan) = self.scans.by_token.get(&token)
+            && !scan.heard.contains_key(me)
+            && let Some(page) = self.page(leased, scan.kind, scan.hashes.clone(), &scan.selection)
         {
             self.record_page(me.clone(), token, page, out);
         }
-        let Some(census) = self.censuses.by_token.get_mut(&token) else {
+        let Some(scan) = self.scans.by_token.get_mut(&token) else {
             return;
         };
-        if census.selection.backups {
-            census.again = self.cx.tick + BACKUPS_AGAIN.max(self.cx.tick - census.since);
+        if scan.selection.backups {
+            scan.again = self.cx.tick + BACKUPS_AGAIN.max(self.cx.tick - scan.since);
         }
         for to in self
             .cx
             .layout
             .peers()
-            .filter(|id| !census.heard.contains_key(id))
+            .filter(|id| !scan.heard.contains_key(id))
         {
             let msg = Msg::ListKeys {
                 token,
-                kind: census.kind,
-                from: census.hashes.start,
-                to: Some(census.hashes.end),
-                selection: Some(Box::new(census.selection.clone())),
+                kind: scan.kind,
+                from: scan.hashes.start,
+                to: Some(scan.hashes.end),
+                selection: Some(Box::new(scan.selection.clone())),
             };
             out.send(to, msg);
         }

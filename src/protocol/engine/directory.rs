@@ -10,7 +10,7 @@
 
 use super::context::Context;
 use super::effect::Effects;
-use super::inquiry::{Claims, Inquiries};
+use super::inquiry::{Claims, KeyRecoveries};
 use super::keeper::Keeper;
 use super::messages::Msg;
 use super::moves::Moves;
@@ -23,7 +23,7 @@ use crate::protocol::types::{Key, NodeId};
 pub(super) struct Directory<'a> {
     pub(super) cx: &'a Context,
     pub(super) slots: &'a mut Slots,
-    pub(super) inquiries: &'a mut Inquiries,
+    pub(super) key_recoveries: &'a mut KeyRecoveries,
     pub(super) moves: &'a mut Moves,
 }
 
@@ -47,7 +47,7 @@ impl Directory<'_> {
         &mut self,
         from: &NodeId,
         key: Swept<'_>,
-        rests: u64,
+        passivations: u64,
         out: &mut dyn Effects,
     ) {
         let (cx, layout) = (self.cx, &self.cx.layout);
@@ -62,9 +62,9 @@ impl Directory<'_> {
         if let Some(Slot::Own(_)) = slot {
             return out.send(from, owner_is(layout.me()));
         }
-        if !has_authority(cx, self.inquiries, &key, slot) {
-            let claim = Some((from.clone(), rests));
-            return self.inquiries.ask(layout, &key, claim, out);
+        if !has_authority(cx, self.key_recoveries, &key, slot) {
+            let claim = Some((from.clone(), passivations));
+            return self.key_recoveries.ask(layout, &key, claim, out);
         }
         if let Some(owner) = live_owner(cx, slot).filter(|owner| *owner != from) {
             return out.send(from, owner_is(owner));
@@ -94,7 +94,7 @@ impl Directory<'_> {
             None => owner_for(cx, &key, from).map(|host| self.next_owner(&key, host)),
         };
         match next {
-            Some(host) if host == *from => self.grant(from, key, rests, out),
+            Some(host) if host == *from => self.grant(from, key, passivations, out),
             // That node claims the key when the requests of `from` reach it.
             Some(host) => out.send(from, owner_is(&host)),
             // `from` has the same view, so it knows that no member hosts the actor type.
@@ -111,8 +111,8 @@ impl Directory<'_> {
         out: &mut dyn Effects,
     ) -> Verdict {
         let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
-        if !has_authority(self.cx, self.inquiries, &key, slot) {
-            self.inquiries.ask(&self.cx.layout, &key, None, out);
+        if !has_authority(self.cx, self.key_recoveries, &key, slot) {
+            self.key_recoveries.ask(&self.cx.layout, &key, None, out);
             return Verdict::Wait;
         }
         let next = self.next_owner(&key, host);
@@ -131,14 +131,14 @@ impl Directory<'_> {
 
     /// Answers the claims that waited for a key recovery.
     pub(super) fn answer(&mut self, key: Swept<'_>, claims: Claims, out: &mut dyn Effects) {
-        for (from, rests) in claims {
-            self.claim(&from, key, rests, out);
+        for (from, passivations) in claims {
+            self.claim(&from, key, passivations, out);
         }
     }
 
     /// Answers all claims that wait for reports, since this home now has authority over all keys.
-    pub(super) fn end_inquiries(&mut self, out: &mut dyn Effects) {
-        for (key, claims) in self.inquiries.end_all() {
+    pub(super) fn end_key_recoveries(&mut self, out: &mut dyn Effects) {
+        for (key, claims) in self.key_recoveries.end_all() {
             let key = self.slots.touch(self.cx, &key, out);
             self.answer(key, claims, out);
         }
@@ -148,7 +148,7 @@ impl Directory<'_> {
     pub(super) fn other_owner(&self, key: Swept<'_>) -> Option<NodeId> {
         let slot = self.slots.get(key);
         let owner = live_owner(self.cx, slot).filter(|owner| *owner != self.cx.layout.me())?;
-        has_authority(self.cx, self.inquiries, &key, slot).then(|| owner.clone())
+        has_authority(self.cx, self.key_recoveries, &key, slot).then(|| owner.clone())
     }
 
     /// The member that should own an ownerless key that `host` claims. The target of a move takes
@@ -162,7 +162,7 @@ impl Directory<'_> {
     }
 
     /// Records `to` as the unconfirmed owner, and sends it the grant.
-    fn grant(&mut self, to: &NodeId, key: Swept<'_>, rests: u64, out: &mut dyn Effects) {
+    fn grant(&mut self, to: &NodeId, key: Swept<'_>, passivations: u64, out: &mut dyn Effects) {
         self.moves.granted(&key);
         let (ver, data) = self.state_to_grant(key);
         let (cx, slots) = (self.cx, &mut *self.slots);
@@ -174,7 +174,7 @@ impl Directory<'_> {
             gen_,
             ver,
             data,
-            rests,
+            passivations,
         };
         out.send(to, grant);
     }
@@ -192,14 +192,16 @@ impl Directory<'_> {
 /// first condition makes failover immediate for keys whose home did not change.
 pub(super) fn has_authority(
     cx: &Context,
-    inquiries: &Inquiries,
+    key_recoveries: &KeyRecoveries,
     key: &Key,
     slot: Option<&Slot>,
 ) -> bool {
     let presumes = cx.planted.has(Defect::NoBarrier)
         || cx.planted.has(Defect::KnownRecordsAtOnce) && matches!(slot, Some(Slot::Rec(_)));
     cx.layout.is_home(key)
-        && (cx.layout.was_home_before(key) || inquiries.has_heard_all(cx, key, slot) || presumes)
+        && (cx.layout.was_home_before(key)
+            || key_recoveries.has_heard_all(cx, key, slot)
+            || presumes)
 }
 
 /// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type,

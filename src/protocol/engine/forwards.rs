@@ -12,11 +12,11 @@
 //! Rule: **Forwarding** (retries).
 //!
 //! [`Forwards`] owns the forwarded requests, their tokens and routes, and the set of disconnected
-//! peers. It reads the context, and gets ids from [`Books`].
+//! peers. It reads the context, and gets ids from [`PendingRequests`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::books::{Books, Pending};
+use super::books::{Pending, PendingRequests};
 use super::context::Context;
 use super::effect::Effects;
 use super::messages::{Answer, Msg};
@@ -80,17 +80,23 @@ impl Forwards {
     pub(super) fn pass_on(
         &mut self,
         cx: &Context,
-        books: &mut Books,
+        pending_requests: &mut PendingRequests,
         key: Key,
         owner: NodeId,
         pending: Pending,
         out: &mut dyn Effects,
     ) {
         if pending.is_of_peer() {
-            return books.finish(pending, Answer::Elsewhere(owner), out);
+            return pending_requests.finish(pending, Answer::Elsewhere(owner), out);
         }
         let dead = Vec::new();
-        self.send(cx, books, owner, Outbound { key, pending, dead }, out);
+        self.send(
+            cx,
+            pending_requests,
+            owner,
+            Outbound { key, pending, dead },
+            out,
+        );
     }
 
     /// Forwards the request of a local client, and returns its token. The request follows the route
@@ -98,14 +104,14 @@ impl Forwards {
     pub(super) fn send(
         &mut self,
         cx: &Context,
-        books: &mut Books,
+        pending_requests: &mut PendingRequests,
         to: NodeId,
         mut outbound: Outbound,
         out: &mut dyn Effects,
     ) -> u64 {
         self.last_token += 1;
         let token = self.last_token;
-        books.issue_id(&mut outbound.pending, cx.planted);
+        pending_requests.issue_id(&mut outbound.pending, cx.planted);
         if let Some(of_driver) = outbound.pending.token() {
             self.forwarded_as.insert(of_driver, token);
         }

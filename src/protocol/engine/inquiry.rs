@@ -31,7 +31,7 @@
 //!
 //! Rule: **Key recovery** (directory).
 //!
-//! [`Inquiries`] tracks which members have reported, and whose claims wait. It stores the reported
+//! [`KeyRecoveries`] tracks which members have reported, and whose claims wait. It stores the reported
 //! copies through the [`Keeper`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,19 +48,19 @@ use crate::protocol::types::{Key, NodeId};
 
 /// The most concurrent key recoveries. The home drops further claims, and their senders retransmit
 /// them.
-const INQUIRIES_MAX: usize = 4_096;
+const KEY_RECOVERIES_MAX: usize = 4_096;
 
 /// The members that claim a key, each with the `rests` of its claim.
 pub(super) type Claims = BTreeMap<NodeId, u64>;
 
 /// The running key recoveries of this epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Inquiries {
-    by_key: BTreeMap<Key, Inquiry>,
+pub(super) struct KeyRecoveries {
+    by_key: BTreeMap<Key, KeyRecovery>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Inquiry {
+struct KeyRecovery {
     claims: Claims,
     /// The members with a locate query for the key, each with the token of its latest query. They
     /// retransmit the earlier ones.
@@ -75,11 +75,11 @@ pub(super) enum Finding {
     /// recovery has ended.
     Owner,
     /// This home may answer these claims now. The reports are its authority, so the recovery stays
-    /// open until [`Inquiries::end`].
+    /// open until [`KeyRecoveries::end`].
     Authority(Claims),
 }
 
-impl Inquiries {
+impl KeyRecoveries {
     /// Requests a report on `key` from each member that has not sent one. `claim` waits for the
     /// reports. A claimant retransmits its claim until we answer, and each time we repeat our
     /// requests, so lost messages do no harm.
@@ -90,9 +90,9 @@ impl Inquiries {
         claim: Option<(NodeId, u64)>,
         out: &mut dyn Effects,
     ) {
-        if let Some(inquiry) = self.open(key) {
-            inquiry.claims.extend(claim);
-            inquiry.ask(layout, key, out);
+        if let Some(recovery) = self.open(key) {
+            recovery.claims.extend(claim);
+            recovery.ask(layout, key, out);
         }
     }
 
@@ -104,23 +104,23 @@ impl Inquiries {
         (asker, token): (&NodeId, u64),
         out: &mut dyn Effects,
     ) {
-        if let Some(inquiry) = self.open(key) {
-            inquiry.askers.insert(asker.clone(), token);
-            inquiry.ask(layout, key, out);
+        if let Some(recovery) = self.open(key) {
+            recovery.askers.insert(asker.clone(), token);
+            recovery.ask(layout, key, out);
         }
     }
 
     /// Removes and returns the locate queries that wait for the reports on `key`.
     pub(super) fn take_askers(&mut self, key: &Key) -> BTreeMap<NodeId, u64> {
-        let inquiry = self.by_key.get_mut(key);
-        inquiry.map_or_else(BTreeMap::new, |it| std::mem::take(&mut it.askers))
+        let recovery = self.by_key.get_mut(key);
+        recovery.map_or_else(BTreeMap::new, |it| std::mem::take(&mut it.askers))
     }
 
     /// Retransmits all requests: a peer that has just connected may have missed them, and the next
     /// claim may come late.
     pub(super) fn ask_again(&self, layout: &Layout, out: &mut dyn Effects) {
-        for (key, inquiry) in &self.by_key {
-            inquiry.ask(layout, key, out);
+        for (key, recovery) in &self.by_key {
+            recovery.ask(layout, key, out);
         }
     }
 
@@ -136,10 +136,10 @@ impl Inquiries {
         if report == Report::Nothing {
             disbelieve(keeper, from, key, out);
         }
-        let inquiry = self.by_key.get_mut(&key)?;
+        let recovery = self.by_key.get_mut(&key)?;
         match report {
             Report::Owner => {
-                for to in inquiry.claims.keys().filter(|to| *to != from) {
+                for to in recovery.claims.keys().filter(|to| *to != from) {
                     let (key, owner) = (key.to_key(), from.clone());
                     out.send(to, Msg::OwnerIs { key, owner });
                 }
@@ -153,16 +153,16 @@ impl Inquiries {
             }
             Report::Nothing => {}
         }
-        inquiry.heard.insert(from.clone());
+        recovery.heard.insert(from.clone());
         let cx = keeper.cx;
-        let is_over = is_granted(cx, keeper.slots.get(key)) || inquiry.has_all_reports(cx);
-        is_over.then(|| Finding::Authority(std::mem::take(&mut inquiry.claims)))
+        let is_over = is_granted(cx, keeper.slots.get(key)) || recovery.has_all_reports(cx);
+        is_over.then(|| Finding::Authority(std::mem::take(&mut recovery.claims)))
     }
 
     /// Whether every member has reported on `key` in this epoch. The open recovery shows that, or
     /// the grant that followed it.
     pub(super) fn has_heard_all(&self, cx: &Context, key: &Key, slot: Option<&Slot>) -> bool {
-        let has_all = |inquiry: &Inquiry| inquiry.has_all_reports(cx);
+        let has_all = |recovery: &KeyRecovery| recovery.has_all_reports(cx);
         is_granted(cx, slot) || self.by_key.get(key).is_some_and(has_all)
     }
 
@@ -173,21 +173,21 @@ impl Inquiries {
     /// Ends all key recoveries. Returns the claims that waited for them.
     pub(super) fn end_all(&mut self) -> impl Iterator<Item = (Key, Claims)> + use<> {
         let all = std::mem::take(&mut self.by_key).into_iter();
-        all.map(|(key, inquiry)| (key, inquiry.claims))
+        all.map(|(key, recovery)| (key, recovery.claims))
     }
 
     pub(super) fn is_within_limit(&self) -> bool {
-        self.by_key.len() <= INQUIRIES_MAX
+        self.by_key.len() <= KEY_RECOVERIES_MAX
     }
 
     /// Finds or starts the recovery of `key`. None if the limit is reached.
-    fn open(&mut self, key: &Key) -> Option<&mut Inquiry> {
-        let has_room = self.by_key.len() < INQUIRIES_MAX || self.by_key.contains_key(key);
+    fn open(&mut self, key: &Key) -> Option<&mut KeyRecovery> {
+        let has_room = self.by_key.len() < KEY_RECOVERIES_MAX || self.by_key.contains_key(key);
         has_room.then(|| self.by_key.entry(key.clone()).or_default())
     }
 }
 
-impl Inquiry {
+impl KeyRecovery {
     fn ask(&self, layout: &Layout, key: &Key, out: &mut dyn Effects) {
         for to in layout.peers().filter(|id| !self.heard.contains(id)) {
             out.send(to, Msg::Inquire { key: key.clone() });
@@ -196,7 +196,7 @@ impl Inquiry {
 
     fn has_all_reports(&self, cx: &Context) -> bool {
         cx.layout.peers().all(|id| self.heard.contains(id))
-            || cx.planted.has(Defect::PartialInquiry) && !self.heard.is_empty()
+            || cx.planted.has(Defect::PartialKeyRecovery) && !self.heard.is_empty()
     }
 }
 

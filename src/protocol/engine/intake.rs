@@ -3,10 +3,10 @@
 //!
 //! Rule: **Backpressure** (retries).
 //!
-//! The rule owns no state. [`Intake`] counts a request in [`Books`], and queues it in the slot of
+//! The rule owns no state. [`Intake`] counts a request in [`PendingRequests`], and queues it in the slot of
 //! its key if the actor runs here. It reads the unrouted requests, the moves and the leave state.
 
-use super::books::{Books, Origin, Pending};
+use super::books::{Origin, Pending, PendingRequests};
 use super::effect::Effects;
 use super::leave::Leave;
 use super::messages::{Answer, Request};
@@ -30,7 +30,7 @@ pub fn key_max(pending_max: usize) -> usize {
 
 /// The backpressure rule, with everything that it may touch.
 pub(super) struct Intake<'a> {
-    pub(super) books: &'a mut Books,
+    pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
     pub(super) wanted: &'a Wanted,
     pub(super) moves: &'a Moves,
@@ -49,10 +49,10 @@ impl Intake<'_> {
         request: Request,
         out: &mut dyn Effects,
     ) -> Option<Pending> {
-        if self.books.is_known(&origin) {
+        if self.pending_requests.is_known(&origin) {
             return None;
         }
-        if let Some(reply) = self.books.refusal_of(&origin) {
+        if let Some(reply) = self.pending_requests.refusal_of(&origin) {
             origin.answer(Answer::Reply(reply.clone()), out);
             return None;
         }
@@ -64,15 +64,17 @@ impl Intake<'_> {
             && let Some(own) = &mut own
             && let Some(first) = own.requests_mut().find(|p| p.request().is_same(&request))
         {
-            self.books.readdress(first, origin);
+            self.pending_requests.readdress(first, origin);
             return None;
         }
         let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.wanted.count(&key);
-        if !self.books.has_room_for(&request) || of_key >= key_max(self.books.pending_max()) {
+        if !self.pending_requests.has_room_for(&request)
+            || of_key >= key_max(self.pending_requests.pending_max())
+        {
             origin.answer(Answer::Overloaded, out);
             return None;
         }
-        let pending = self.books.enter(origin, request);
+        let pending = self.pending_requests.enter(origin, request);
         let is_deferred = self.leave.defers(&pending) || self.moves.is_draining(&key);
         let Some(mut own) = own.filter(|_| !is_deferred) else {
             return Some(pending);

@@ -5,9 +5,9 @@
 //! Rule: **Quiesce** (views).
 //!
 //! [`Leave`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
-//! to the unrouted requests, or ends them in [`Books`].
+//! to the unrouted requests, or ends them in [`PendingRequests`].
 
-use super::books::{Books, Pending};
+use super::books::{Pending, PendingRequests};
 use super::effect::{Effect, Effects};
 use super::messages::Answer;
 use super::slots::Own;
@@ -37,16 +37,16 @@ impl Leave {
 }
 
 /// Whether the only requests left are those of peers that this node has not started.
-pub(super) fn is_quiet(books: &Books, wanted: &Wanted) -> bool {
-    books.pending() == wanted.requests().filter(|p| p.is_of_peer()).count()
+pub(super) fn is_quiet(pending_requests: &PendingRequests, wanted: &Wanted) -> bool {
+    pending_requests.pending() == wanted.requests().filter(|p| p.is_of_peer()).count()
 }
 
 /// Stops the actor of a key that this node has given up. The requests of local clients wait without
-/// a claim, since a leaving node does not serve. `rests`: the shard's count of passivations.
+/// a claim, since a leaving node does not serve. `passivations`: the shard's count of passivations.
 pub(super) fn give_up(
-    books: &mut Books,
+    pending_requests: &mut PendingRequests,
     wanted: &mut Wanted,
-    rests: u64,
+    passivations: u64,
     key: &Key,
     own: Own,
     out: &mut dyn Effects,
@@ -55,28 +55,28 @@ pub(super) fn give_up(
         key: key.clone(),
         gen_: own.gen_,
     });
-    let mut take_back = |books: &mut Books, pending: Pending| {
+    let mut take_back = |pending_requests: &mut PendingRequests, pending: Pending| {
         if pending.is_of_peer() {
             // The peer forwards it again, under the same id.
-            books.discard(pending);
+            pending_requests.discard(pending);
         } else {
-            wanted.push(key, pending, rests);
+            wanted.push(key, pending, passivations);
         }
     };
     for handled in own.waiting {
-        let mut pending = books.drop_reply(handled);
+        let mut pending = pending_requests.drop_reply(handled);
         pending.mark_as_retry();
         // The actor has handled this request, but some keepers may lack the result. Only an id
         // makes a retry safe.
         if pending.request().has_id() {
-            take_back(books, pending);
+            take_back(pending_requests, pending);
         } else {
-            books.finish(pending, Answer::Unknown, out);
+            pending_requests.finish(pending, Answer::Unknown, out);
         }
     }
     // The actor has not handled these requests: the record has the state before them.
     for pending in own.running {
-        take_back(books, pending);
+        take_back(pending_requests, pending);
     }
 }
 

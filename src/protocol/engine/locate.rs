@@ -8,15 +8,15 @@
 //! Rule: **Locate** (directory).
 //!
 //! [`Questions`] owns the open queries of this node's clients. [`Locator`] counts them in
-//! [`Books`], reads slots, and starts key recoveries.
+//! [`PendingRequests`], reads slots, and starts key recoveries.
 
 use std::collections::BTreeMap;
 
-use super::books::{Books, Question};
+use super::books::{PendingRequests, Question};
 use super::context::Context;
 use super::directory::has_authority;
 use super::effect::{Effect, Effects};
-use super::inquiry::Inquiries;
+use super::inquiry::KeyRecoveries;
 use super::messages::{Answer, Located, Msg};
 use super::slots::{Slot, Slots, Swept};
 use super::store::table::{Role, Tagged};
@@ -38,16 +38,16 @@ impl Questions {
 pub(super) struct Locator<'a> {
     pub(super) cx: &'a Context,
     pub(super) questions: &'a mut Questions,
-    pub(super) books: &'a mut Books,
+    pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
-    pub(super) inquiries: &'a mut Inquiries,
+    pub(super) key_recoveries: &'a mut KeyRecoveries,
 }
 
 impl Locator<'_> {
     /// Starts a client's query for the location of an actor.
     pub(super) fn locate(&mut self, leased: bool, token: u64, key: &Key, out: &mut dyn Effects) {
-        if self.questions.by_token.len() < self.books.pending_max()
-            && let Some(question) = self.books.open_question(key)
+        if self.questions.by_token.len() < self.pending_requests.pending_max()
+            && let Some(question) = self.pending_requests.open_question(key)
         {
             self.questions.by_token.insert(token, question);
             self.ask_home(leased, token, out);
@@ -75,9 +75,9 @@ impl Locator<'_> {
         let (cx, slot) = (self.cx, self.slots.get(key));
         let is_here = to == cx.layout.me();
         let is_owner = self.is_degraded() && self.slots.is_owned(key);
-        if !is_owner && !has_authority(cx, self.inquiries, &key, slot) {
+        if !is_owner && !has_authority(cx, self.key_recoveries, &key, slot) {
             if self.is_degraded() && cx.layout.is_home(&key) {
-                self.inquiries
+                self.key_recoveries
                     .ask_for_question(&cx.layout, &key, (to, token), out);
             }
         } else if self.slots.is_unavailable(cx, &key) {
@@ -95,7 +95,7 @@ impl Locator<'_> {
 
     /// Answers the queries that have waited for the recovery of `key`.
     pub(super) fn tell_askers(&mut self, leased: bool, key: Swept<'_>, out: &mut dyn Effects) {
-        for (to, token) in self.inquiries.take_askers(&key) {
+        for (to, token) in self.key_recoveries.take_askers(&key) {
             self.tell(leased, &to, token, key, out);
         }
     }
@@ -128,7 +128,9 @@ impl Locator<'_> {
     /// Removes a query. Returns false if there is no such query.
     pub(super) fn close(&mut self, token: u64) -> bool {
         let question = self.questions.by_token.remove(&token);
-        question.map(|it| self.books.close_question(it)).is_some()
+        question
+            .map(|it| self.pending_requests.close_question(it))
+            .is_some()
     }
 
     /// Sends this query to the home of its key, or answers it if this node is the home.
@@ -158,7 +160,7 @@ impl Locator<'_> {
         if !leased || !layout.serves() {
             return None;
         }
-        let found = slot.filter(|slot| slot.role() != Role::Blank);
+        let found = slot.filter(|slot| slot.role() != Role::Tombstone);
         if found.is_some_and(Slot::has_lost_its_state) {
             // The actor has lost its state, and its keepers may not know that yet. It will soon be
             // passivated, or get a state again.

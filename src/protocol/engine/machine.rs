@@ -13,13 +13,13 @@ mod receive;
 mod steps;
 
 use super::barrier::Barrier;
-use super::books::{Books, Origin};
-use super::census::{Censuses, Lister};
+use super::books::{Origin, PendingRequests};
+use super::census::{KeyScans, Lister};
 use super::context::Context;
 use super::directory::Directory;
 use super::effect::{Effect, Effects, Progress};
 use super::forwards::Forwards;
-use super::inquiry::Inquiries;
+use super::inquiry::KeyRecoveries;
 use super::intake::Intake;
 use super::keeper::Keeper;
 use super::layout::Layout;
@@ -31,11 +31,11 @@ use super::owner::Owner;
 use super::parked::Parked;
 use super::patch::{LARGE_BYTES, Patches};
 use super::proof::Proof;
-use super::rest::Rests;
+use super::rest::Passivations;
 use super::room::{Lost, Room};
 use super::routing::Router;
 use super::slots::{Slots, Swept};
-use super::suspects::{Suspects, Trials};
+use super::suspects::{Probation, Trials};
 use super::wanted::Wanted;
 use crate::protocol::defect::Planted;
 use crate::protocol::ring::Issuer;
@@ -47,16 +47,16 @@ use crate::protocol::view::View;
 pub struct Engine {
     cx: Context,
     slots: Slots,
-    books: Books,
+    pending_requests: PendingRequests,
     wanted: Wanted,
     forwards: Forwards,
-    suspects: Suspects,
-    inquiries: Inquiries,
+    probation: Probation,
+    key_recoveries: KeyRecoveries,
     questions: Questions,
-    censuses: Censuses,
+    scans: KeyScans,
     parked: Parked,
     patches: Patches,
-    rests: Rests,
+    passivations: Passivations,
     moves: Moves,
     leave: Leave,
     /// The latest epoch such that no disk can restore a copy from before it.
@@ -67,7 +67,7 @@ impl Engine {
     /// Creates the shard with the index `shard`, for a node that is alone.
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
         Self {
-            books: Books::new(Issuer::new(&me, shard), pending_max),
+            pending_requests: PendingRequests::new(Issuer::new(&me, shard), pending_max),
             cx: Context {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
@@ -80,13 +80,13 @@ impl Engine {
             slots: Slots::new(),
             wanted: Wanted::default(),
             forwards: Forwards::default(),
-            suspects: Suspects::default(),
-            inquiries: Inquiries::default(),
+            probation: Probation::default(),
+            key_recoveries: KeyRecoveries::default(),
             questions: Questions::default(),
-            censuses: Censuses::default(),
+            scans: KeyScans::default(),
             parked: Parked::new(),
             patches: Patches::new(LARGE_BYTES),
-            rests: Rests::default(),
+            passivations: Passivations::default(),
             moves: Moves::default(),
             leave: Leave::default(),
             purged: Epoch(0),
@@ -97,14 +97,14 @@ impl Engine {
     #[must_use]
     pub fn with_bytes_max(mut self, bytes_max: usize) -> Self {
         let left = self.parked.take_share_of(bytes_max);
-        self.books.set_bytes_max(left);
+        self.pending_requests.set_bytes_max(left);
         self
     }
 
     /// Sets the minimum lifetime of a tombstone, in ticks.
     #[must_use]
-    pub fn with_blanks_for(mut self, ticks: u64) -> Self {
-        self.slots.set_blanks_for(ticks);
+    pub fn with_tombstone_ticks(mut self, ticks: u64) -> Self {
+        self.slots.set_tombstone_ticks(ticks);
         self
     }
 
@@ -138,7 +138,7 @@ impl Engine {
 
     /// Runs at the end of every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
-        if !self.cx.barrier.is_done_sent() && self.slots.try_end_healing(&self.cx) {
+        if !self.cx.barrier.is_done_sent() && self.slots.try_end_repair(&self.cx) {
             self.cx.lost.restart(self.cx.layout.view());
             self.cx.barrier.say_done(&self.cx.layout, out);
             self.try_complete(out);
@@ -154,7 +154,7 @@ impl Engine {
         self.cx.layout.restart_lineage();
         self.slots.drop_surplus(&self.cx, has_changed_often, out);
         out.push(Effect::Progress(self.cx.layout.epoch(), Progress::Complete));
-        self.directory().end_inquiries(out);
+        self.directory().end_key_recoveries(out);
         self.router().claim_again(0, out);
     }
 
@@ -167,7 +167,7 @@ impl Engine {
         Some(Owner {
             cx: &self.cx,
             own: self.slots.owned_in(key, gen_)?,
-            books: &mut self.books,
+            pending_requests: &mut self.pending_requests,
         })
     }
 
@@ -182,14 +182,14 @@ impl Engine {
         Directory {
             cx: &self.cx,
             slots: &mut self.slots,
-            inquiries: &mut self.inquiries,
+            key_recoveries: &mut self.key_recoveries,
             moves: &mut self.moves,
         }
     }
 
     fn intake(&mut self) -> Intake<'_> {
         Intake {
-            books: &mut self.books,
+            pending_requests: &mut self.pending_requests,
             slots: &mut self.slots,
             wanted: &self.wanted,
             moves: &self.moves,
@@ -204,16 +204,16 @@ impl Engine {
 
     fn trials(&mut self) -> Trials<'_> {
         Trials {
-            suspects: &mut self.suspects,
+            probation: &mut self.probation,
             router: Router {
                 cx: &self.cx,
                 wanted: &mut self.wanted,
                 forwards: &mut self.forwards,
-                books: &mut self.books,
+                pending_requests: &mut self.pending_requests,
                 slots: &mut self.slots,
-                inquiries: &mut self.inquiries,
+                key_recoveries: &mut self.key_recoveries,
                 moves: &mut self.moves,
-                rests: &self.rests,
+                passivations: &self.passivations,
                 leave: &self.leave,
             },
         }
@@ -223,16 +223,16 @@ impl Engine {
         Locator {
             cx: &self.cx,
             questions: &mut self.questions,
-            books: &mut self.books,
+            pending_requests: &mut self.pending_requests,
             slots: &mut self.slots,
-            inquiries: &mut self.inquiries,
+            key_recoveries: &mut self.key_recoveries,
         }
     }
 
     fn lister(&mut self) -> Lister<'_> {
         Lister {
             cx: &self.cx,
-            censuses: &mut self.censuses,
+            scans: &mut self.scans,
             slots: &self.slots,
         }
     }

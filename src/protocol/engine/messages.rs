@@ -16,7 +16,7 @@ use super::selection::{Page, Selection};
 
 /// The first byte of a quarantined call: see [`Request::condemn`]. The layer above never starts a
 /// call with this byte.
-const CONDEMNED: u8 = u8::MAX;
+const QUARANTINED: u8 = u8::MAX;
 
 /// The most bytes of node names in a quarantined call.
 const NAMES_MAX: usize = u8::MAX as usize;
@@ -76,13 +76,13 @@ impl Request {
         while names.len() > NAMES_MAX {
             names.pop();
         }
-        let marked = [&[CONDEMNED, names.len() as u8], names.as_bytes()].concat();
+        let marked = [&[QUARANTINED, names.len() as u8], names.as_bytes()].concat();
         self.set_call(&[&marked, self.call()].concat());
     }
 
     /// Quarantines the request without the names and the call, for which there is no room.
     pub(super) fn condemn_briefly(&mut self) {
-        self.set_call(&[CONDEMNED]);
+        self.set_call(&[QUARANTINED]);
     }
 
     fn set_call(&mut self, call: &[u8]) {
@@ -91,18 +91,21 @@ impl Request {
     }
 
     /// Whether the request is quarantined: its handler must not get it.
-    pub(super) fn is_condemned(&self) -> bool {
-        self.call().first() == Some(&CONDEMNED)
+    pub(super) fn is_quarantined(&self) -> bool {
+        self.call().first() == Some(&QUARANTINED)
     }
 
     /// If the request is quarantined: the names of the nodes that died while they had it, and the
     /// call.
-    pub fn condemned(&self) -> Option<(&str, &[u8])> {
-        let (_, rest) = self.call().split_first().filter(|_| self.is_condemned())?;
-        let Some((len, rest)) = rest.split_first() else {
+    pub fn quarantined(&self) -> Option<(&str, &[u8])> {
+        let (_, tail) = self
+            .call()
+            .split_first()
+            .filter(|_| self.is_quarantined())?;
+        let Some((len, tail)) = tail.split_first() else {
             return Some(("", &[]));
         };
-        let (names, call) = rest.split_at_checked(usize::from(*len))?;
+        let (names, call) = tail.split_at_checked(usize::from(*len))?;
         Some((str::from_utf8(names).ok()?, call))
     }
 
@@ -141,7 +144,7 @@ pub enum Answer {
     Elsewhere(NodeId),
     /// Not executed, now or later: this request for this actor is quarantined (see `suspects`), and
     /// no other node is left that could report the crash.
-    Condemned(Box<(Key, Request)>),
+    Quarantined(Box<(Key, Request)>),
     /// Not executed: a member that is missing in an outage may have the latest version.
     Unavailable,
 }
@@ -167,7 +170,7 @@ pub enum Msg {
         key: Key,
         /// How many actors the sender had passivated when the first request began to wait for this
         /// key.
-        rests: u64,
+        passivations: u64,
     },
     /// From the home: this member owns the key, or is to claim it, since the receiver does not host
     /// the actor type.
@@ -187,8 +190,8 @@ pub enum Msg {
         ver: u64,
         /// The state; empty if there never was one.
         data: Blob,
-        /// The `rests` of the claim that this grant answers.
-        rests: u64,
+        /// The `passivations` of the claim that this grant answers.
+        passivations: u64,
     },
     /// From the owner to its keepers: the state to keep.
     Put {
@@ -504,13 +507,13 @@ pub enum Input {
         gen_: Epoch,
     },
     /// The actor has been idle for a long time: it may be passivated.
-    Rest {
+    Passivate {
         /// The key.
         key: Key,
         /// The generation of the actor.
         gen_: Epoch,
     },
-    /// The actor should move. Its requests are deferred, and a `Rest` completes the move.
+    /// The actor should move. Its requests are deferred, and a `Passivate` completes the move.
     Move {
         /// The key.
         key: Key,
@@ -537,10 +540,10 @@ pub enum Input {
     Install(View),
     /// All shards of this node have completed the barrier of this epoch: every copy is in place, so
     /// the cluster can survive the loss of a node.
-    Calm(Epoch),
+    Synced(Epoch),
     /// There is room for more of the repair copies that a new view needs: see
     /// [`is_healing`](super::Engine::is_healing).
-    Heal,
+    Repair,
     /// Time has passed: retransmit old unacknowledged messages, and answer the clients that only
     /// waited for the lease.
     Tick,

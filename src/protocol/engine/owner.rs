@@ -9,9 +9,9 @@
 //! Rule: **Replication** (owner).
 //!
 //! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
-//! requests in [`Books`].
+//! requests in [`PendingRequests`].
 
-use super::books::{Books, Handled, Origin, Pending};
+use super::books::{Handled, Origin, Pending, PendingRequests};
 use super::context::Context;
 use super::effect::{Effect, Effects};
 use super::messages::{Answer, Ran, Request};
@@ -28,7 +28,7 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 pub(super) struct Owner<'a> {
     pub(super) cx: &'a Context,
     pub(super) own: Owned<'a>,
-    pub(super) books: &'a mut Books,
+    pub(super) pending_requests: &'a mut PendingRequests,
 }
 
 impl Owner<'_> {
@@ -52,7 +52,7 @@ impl Owner<'_> {
         ran: Ran,
         out: &mut dyn Effects,
     ) {
-        let pending = self.books.enter(Origin::Local(token), request);
+        let pending = self.pending_requests.enter(Origin::Local(token), request);
         self.record(leased, pending, ran, out);
     }
 
@@ -66,10 +66,11 @@ impl Owner<'_> {
         };
         if request.again {
             // The outcome of an earlier attempt is unknown.
-            return self.books.finish(pending, Answer::Unknown, out);
+            return self.pending_requests.finish(pending, Answer::Unknown, out);
         }
-        self.books.refuse(pending.origin(), &reply);
-        self.books.finish(pending, Answer::Reply(reply), out);
+        self.pending_requests.refuse(pending.origin(), &reply);
+        self.pending_requests
+            .finish(pending, Answer::Reply(reply), out);
     }
 
     /// Records that a keeper has this version, and sends the replies that waited for it.
@@ -92,11 +93,13 @@ impl Owner<'_> {
         let (reply, data, is_first_read) = match ran {
             Ran::Done { reply, data } => (reply, data, false),
             Ran::Read { reply, data } => (reply, data, true),
-            Ran::Unknown => return self.books.finish(pending, Answer::Unknown, out),
+            Ran::Unknown => return self.pending_requests.finish(pending, Answer::Unknown, out),
         };
         let (changed, planted) = (data.is_some(), self.cx.planted);
         if planted.has(Defect::DedupReplyAtOnce) && pending.request().again && !changed {
-            return self.books.finish(pending, Answer::Reply(reply), out);
+            return self
+                .pending_requests
+                .finish(pending, Answer::Reply(reply), out);
         }
         if let Some(data) = data {
             self.own.write(data);
@@ -106,7 +109,9 @@ impl Owner<'_> {
         let may_be_write =
             || changed || request.once || request.again && self.may_remember(request);
         let is_read = is_first_read || !may_be_write();
-        let handled = self.books.hold_reply(pending, self.own.ver, is_read, reply);
+        let handled = self
+            .pending_requests
+            .hold_reply(pending, self.own.ver, is_read, reply);
         self.own.waiting_mut().push_back(handled);
         if changed {
             self.own.replicate(self.cx.tick, out);
@@ -121,7 +126,7 @@ impl Owner<'_> {
     /// Whether the dedup window may contain this request, which then may have been a write.
     #[cold]
     fn may_remember(&self, request: &Request) -> bool {
-        let is_new = |it: Snapshot| it.ring.judge(request.ids(), self.cx.planted) == Known::New;
+        let is_new = |it: Snapshot| it.dedup.judge(request.ids(), self.cx.planted) == Known::New;
         !self.own.data.is_empty() && !growing::read(&self.own.data).is_ok_and(is_new)
     }
 
@@ -139,7 +144,7 @@ impl Owner<'_> {
             acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
         };
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
-            self.books.send_reply(handled, out);
+            self.pending_requests.send_reply(handled, out);
         }
         if !self.cx.room.refusing.is_empty() {
             self.send_degraded(out);
@@ -160,18 +165,18 @@ impl Owner<'_> {
             if !planted.has(Defect::BarrierSkipsRead) {
                 self.own.sync_up_to(handled.ver());
             }
-            self.books.send_reply(handled, out);
+            self.pending_requests.send_reply(handled, out);
         }
     }
 
     /// Load shedding: drops the latest reply if it exceeds the quota. Its client learns that the
     /// outcome is unknown. If the client gave an id, the actor remembers the reply for a retry.
     fn shed(&mut self, out: &mut dyn Effects) {
-        if !self.books.has_room(0)
+        if !self.pending_requests.has_room(0)
             && let Some(handled) = self.own.waiting_mut().pop_back()
         {
-            let pending = self.books.drop_reply(handled);
-            self.books.finish(pending, Answer::Unknown, out);
+            let pending = self.pending_requests.drop_reply(handled);
+            self.pending_requests.finish(pending, Answer::Unknown, out);
         }
     }
 
@@ -190,7 +195,7 @@ impl Owner<'_> {
         {
             // There may be many such keys, for a long time. Repair retransmits them when there is
             // room.
-            self.own.leave_to_healing();
+            self.own.leave_to_repair();
         } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
             self.own.replicate(self.cx.tick, out);
         } else {
@@ -228,7 +233,7 @@ pub(super) fn take_key(
 pub(super) fn revisit_lagging(
     cx: &Context,
     slots: &mut Slots,
-    books: &mut Books,
+    pending_requests: &mut PendingRequests,
     leased: bool,
     put_by: Option<u64>,
     out: &mut dyn Effects,
@@ -243,7 +248,12 @@ pub(super) fn revisit_lagging(
             }
             let key = slots.touch(cx, key, out);
             if let Some(own) = slots.owned(key) {
-                Owner { cx, own, books }.revisit(leased, put_by, out);
+                Owner {
+                    cx,
+                    own,
+                    pending_requests,
+                }
+                .revisit(leased, put_by, out);
             }
         }
     }

@@ -88,7 +88,7 @@ impl Patch {
 #[cfg(test)]
 mod tests {
     use super::super::super::growing;
-    use super::super::super::ring::{Ids, REMEMBERED_IDS, RING_LEN, Ring};
+    use super::super::super::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, REMEMBERED_IDS};
     use super::super::super::snapshot::{Content, Snapshot};
     use super::super::super::types::{Epoch, Kind, RequestId};
     use super::*;
@@ -97,18 +97,18 @@ mod tests {
     #[test]
     fn the_old_ids_of_clients_are_not_sent_with_each_call() {
         const CALLS: usize = 4_000;
-        let mut ring = Ring::default();
+        let mut dedup = DedupWindow::default();
         let mut call = |n: usize| {
             let once = Some(RequestId(n as u128 * 0x9e37_79b9_7f4a_7c15));
             let ids = Ids {
                 once,
                 ..Ids::default()
             };
-            ring.remember(ids, &n.to_le_bytes(), RING_LEN);
+            dedup.remember(ids, &n.to_le_bytes(), DEDUP_WINDOW_LEN);
             let content = Content::State(n.to_le_bytes()[..].into());
             let snapshot = Snapshot {
                 content,
-                ring: ring.clone(),
+                dedup: dedup.clone(),
                 ..Snapshot::default()
             };
             let mut written = Vec::new();

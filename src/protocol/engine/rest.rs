@@ -56,7 +56,7 @@
 //!
 //! Rule: **Passivation** (passivation).
 //!
-//! [`Rests`] owns the shard's count of passivations. It turns the slot of an idle actor into a
+//! [`Passivations`] owns the shard's count of passivations. It turns the slot of an idle actor into a
 //! record, and reads the context, the leave state and the unrouted requests.
 
 use super::context::Context;
@@ -73,17 +73,17 @@ const RESTING_MAX: usize = 1_024;
 
 /// Counts the passivations of this shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Rests {
+pub(super) struct Passivations {
     count: u64,
 }
 
-impl Rests {
+impl Passivations {
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// Passivates an actor for which [`may_rest`] holds.
-    pub(super) fn rest(
+    /// Passivates an actor for which [`may_passivate`] holds.
+    pub(super) fn passivate(
         &mut self,
         cx: &Context,
         slots: &mut Slots,
@@ -100,25 +100,38 @@ impl Rests {
         });
         self.count += 1;
         let mut rec = Rec::without_owner(gen_, own.ver + 1, &own.data);
-        if cx.planted.has(Defect::RestSameVersion) {
+        if cx.planted.has(Defect::PassivateSameVersion) {
             rec.ver = own.ver;
         }
         slots.insert(key, Slot::Rec(rec));
         slots.send_holds(cx, key, out);
-        if cx.planted.has(Defect::RestWithoutAcks) {
+        if cx.planted.has(Defect::PassivateWithoutAcks) {
             slots.settle_record(cx, key);
         }
     }
 
     /// Whether a grant of `key` answers a claim that this node made after it last passivated the
-    /// actor. `rests` is the count in the claim.
-    pub(super) fn allow_grant(&self, cx: &Context, wanted: &Wanted, key: &Key, rests: u64) -> bool {
-        rests >= wanted.rests(key).unwrap_or(self.count) || cx.planted.has(Defect::GrantBeforeRest)
+    /// actor. `passivations` is the count in the claim.
+    pub(super) fn allow_grant(
+        &self,
+        cx: &Context,
+        wanted: &Wanted,
+        key: &Key,
+        passivations: u64,
+    ) -> bool {
+        passivations >= wanted.passivations(key).unwrap_or(self.count)
+            || cx.planted.has(Defect::GrantBeforePassivation)
     }
 }
 
 /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its state.
-pub(super) fn may_rest(cx: &Context, slots: &Slots, leave: &Leave, key: &Key, gen_: Epoch) -> bool {
+pub(super) fn may_passivate(
+    cx: &Context,
+    slots: &Slots,
+    leave: &Leave,
+    key: &Key,
+    gen_: Epoch,
+) -> bool {
     let (layout, barrier) = (&cx.layout, &cx.barrier);
     let is_pressed = !barrier.is_complete() && cx.room.short.contains(layout.me());
     let is_in_time = barrier.is_complete() || is_pressed && layout.is_home(key);

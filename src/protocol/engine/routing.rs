@@ -11,20 +11,20 @@
 //! Rule: **Claim** (directory).
 //!
 //! The state of the rule is the [`Wanted`] requests. [`Router`] passes them to an actor or to
-//! [`Forwards`], or ends them in [`Books`]. If this node is the home, the router calls the
+//! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls the
 //! directory instead of sending a message.
 
-use super::books::{Books, Pending};
+use super::books::{Pending, PendingRequests};
 use super::context::Context;
 use super::directory::{Directory, Verdict, owner_for};
 use super::effect::Effects;
 use super::forwards::Forwards;
-use super::inquiry::{Finding, Inquiries};
+use super::inquiry::{Finding, KeyRecoveries};
 use super::keeper::Keeper;
 use super::leave::Leave;
 use super::messages::{Answer, Msg, Report};
 use super::moves::Moves;
-use super::rest::Rests;
+use super::rest::Passivations;
 use super::slots::{Slots, Swept};
 use super::wanted::Wanted;
 use super::{owner, server};
@@ -37,11 +37,11 @@ pub(super) struct Router<'a> {
     pub(super) cx: &'a Context,
     pub(super) wanted: &'a mut Wanted,
     pub(super) forwards: &'a mut Forwards,
-    pub(super) books: &'a mut Books,
+    pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
-    pub(super) inquiries: &'a mut Inquiries,
+    pub(super) key_recoveries: &'a mut KeyRecoveries,
     pub(super) moves: &'a mut Moves,
-    pub(super) rests: &'a Rests,
+    pub(super) passivations: &'a Passivations,
     pub(super) leave: &'a Leave,
 }
 
@@ -71,13 +71,13 @@ impl Router<'_> {
         out: &mut dyn Effects,
     ) {
         self.forwards
-            .pass_on(self.cx, self.books, key, to, pending, out);
+            .pass_on(self.cx, self.pending_requests, key, to, pending, out);
     }
 
     /// Queues a request until we know the owner, or are the owner.
     pub(super) fn wait(&mut self, key: Swept<'_>, pending: Pending, out: &mut dyn Effects) {
         let may_go = self.may_go(&key, &pending);
-        self.wanted.push(&key, pending, self.rests.count());
+        self.wanted.push(&key, pending, self.passivations.count());
         if may_go {
             self.claim(key, out);
         }
@@ -116,7 +116,7 @@ impl Router<'_> {
     /// Drops the waiting requests of peers, which forward them again under a new view.
     pub(super) fn drop_requests_of_peers(&mut self) {
         for key in self.wanted.keys() {
-            let discard = |pending| self.books.discard(pending);
+            let discard = |pending| self.pending_requests.discard(pending);
             self.wanted.take_if(&key, Pending::is_of_peer, discard);
         }
     }
@@ -136,12 +136,14 @@ impl Router<'_> {
         gen_: Epoch,
         ver: u64,
         data: Blob,
-        rests: u64,
+        passivations: u64,
         out: &mut dyn Effects,
     ) {
         let (cx, me) = (self.cx, self.cx.layout.me());
         let timely = (gen_ == cx.layout.epoch() || cx.planted.has(Defect::LateGrant))
-            && self.rests.allow_grant(cx, self.wanted, &key, rests);
+            && self
+                .passivations
+                .allow_grant(cx, self.wanted, &key, passivations);
         let hosts = owner_for(cx, &key, me) == Some(me);
         if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
             self.own(key, gen_, ver, data, out);
@@ -153,7 +155,7 @@ impl Router<'_> {
     pub(super) fn follow_move(&mut self, key: Swept<'_>, to: NodeId, out: &mut dyn Effects) {
         let (cx, key_again) = (self.cx, key.to_key());
         if !cx.planted.has(Defect::MoveKeepsClaims) {
-            self.wanted.renew(&key, self.rests.count());
+            self.wanted.renew(&key, self.passivations.count());
         }
         match cx.layout.placement().home(&key) {
             Some(home) if home != cx.layout.me() => {
@@ -197,7 +199,7 @@ impl Router<'_> {
     /// Rejects the requests that wait for `key`, since nobody can own it.
     pub(super) fn turn_away(&mut self, key: &Key, why: &Answer, out: &mut dyn Effects) {
         for pending in self.wanted.take(key) {
-            self.books.finish(pending, why.clone(), out);
+            self.pending_requests.finish(pending, why.clone(), out);
         }
     }
 
@@ -216,7 +218,10 @@ impl Router<'_> {
             cx: self.cx,
             slots: self.slots,
         };
-        match self.inquiries.report(&mut keeper, from, key, report, out) {
+        match self
+            .key_recoveries
+            .report(&mut keeper, from, key, report, out)
+        {
             Some(Finding::Owner) => self.owner_is(key, from, out),
             Some(Finding::Authority(claims)) => {
                 self.directory().answer(key, claims, out);
@@ -237,7 +242,7 @@ impl Router<'_> {
         if !layout.serves() || self.slots.is_owned(key) {
             return;
         }
-        let Some(rests) = self.wanted.record_claim(&key, cx.tick) else {
+        let Some(passivations) = self.wanted.record_claim(&key, cx.tick) else {
             return;
         };
         let Some(host) = owner_for(cx, &key, layout.me()) else {
@@ -248,7 +253,7 @@ impl Router<'_> {
         };
         if home != layout.me() {
             let key = key.to_key();
-            return out.send(home, Msg::Claim { key, rests });
+            return out.send(home, Msg::Claim { key, passivations });
         }
         match self.directory().claim_here(key, host, out) {
             Verdict::Wait => {}
@@ -290,7 +295,7 @@ impl Router<'_> {
         Directory {
             cx: self.cx,
             slots: self.slots,
-            inquiries: self.inquiries,
+            key_recoveries: self.key_recoveries,
             moves: self.moves,
         }
     }

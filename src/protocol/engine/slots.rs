@@ -34,10 +34,10 @@ use super::store::table::{Role, Table, Tagged};
 use super::store::timers::Timers;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::snapshot::is_blank;
+use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
-use blanks::Blanks;
-use healing::{Healer, Healing};
+use blanks::Tombstones;
+use healing::{Healer, Repair};
 use inventory::Inventory;
 use sweep::{GiveUp, Sweep, Sweeper};
 
@@ -115,8 +115,8 @@ impl SweptRef<'_> {
 pub(super) struct Slots {
     inventory: Inventory,
     sweep: Sweep,
-    healing: Healing,
-    blanks: Blanks,
+    repair: Repair,
+    tombstones: Tombstones,
     /// How many keys this shard may have, owned or copied, before it refuses new actors.
     max: usize,
 }
@@ -213,9 +213,10 @@ impl Slots {
     pub(super) fn is_full_for(&self, cx: &Context, key: Swept<'_>) -> bool {
         // Tombstones have a separate limit of the same size. Only those beyond it take room from
         // actors.
-        let blanks = self.inventory.table().blanks().saturating_sub(self.max);
-        let is_left_over = |slot: &Slot| slot.role() == Role::Blank;
-        let is_full = self.servers() + blanks >= self.max || cx.room.is_full_for(&cx.layout, &key);
+        let tombstones = self.inventory.table().tombstones().saturating_sub(self.max);
+        let is_left_over = |slot: &Slot| slot.role() == Role::Tombstone;
+        let is_full =
+            self.servers() + tombstones >= self.max || cx.room.is_full_for(&cx.layout, &key);
         is_full && self.get(key).is_none_or(is_left_over)
     }
 
@@ -235,7 +236,7 @@ impl Slots {
         }
         match self.inventory.table().find(key.0).map(Slot::data) {
             Some(kept) if copied.data.len() <= kept.len() + WINDOW_GROWTH_MAX => true,
-            kept => takes(kept.is_none() && !is_awaited && !is_blank(copied.data)),
+            kept => takes(kept.is_none() && !is_awaited && !is_tombstone(copied.data)),
         }
     }
 
@@ -334,8 +335,8 @@ impl Slots {
         Self {
             inventory: Inventory::default(),
             sweep: Sweep::new(),
-            healing: Healing::default(),
-            blanks: Blanks::default(),
+            repair: Repair::default(),
+            tombstones: Tombstones::default(),
             max: usize::MAX,
         }
     }
@@ -344,8 +345,8 @@ impl Slots {
         self.max = max;
     }
 
-    pub(super) fn set_blanks_for(&mut self, ticks: u64) {
-        self.blanks.set_stay(ticks);
+    pub(super) fn set_tombstone_ticks(&mut self, ticks: u64) {
+        self.tombstones.set_stay(ticks);
     }
 
     pub(super) fn set_swept_at_once(&mut self, places: usize) {
@@ -365,7 +366,7 @@ impl Slots {
 
     /// How many actors this shard has, owned or copied.
     pub(super) fn servers(&self) -> usize {
-        self.inventory.table().len() - self.inventory.table().blanks()
+        self.inventory.table().len() - self.inventory.table().tombstones()
     }
 
     pub(super) fn holdings(&self) -> Holdings {
@@ -390,7 +391,7 @@ impl Slots {
 
     /// The initial version of a new actor.
     pub(super) fn first_version(&self) -> u64 {
-        self.blanks.first_version()
+        self.tombstones.first_version()
     }
 
     /// The index of the actors' timers.
@@ -415,7 +416,7 @@ impl Slots {
         give_up: GiveUp<'_>,
         out: &mut dyn Effects,
     ) {
-        self.blanks.age(cx.tick, was_complete && change.is_next);
+        self.tombstones.age(cx.tick, was_complete && change.is_next);
         // After a complete barrier, only lagging keys and ownerless records can lack copies. The
         // sweep visits those anyway.
         let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
@@ -423,45 +424,45 @@ impl Slots {
         self.prove_owned(cx, give_up, out);
         self.take_back(cx);
         self.sweeper(cx).begin(growth, give_up, out);
-        self.heal(cx, out);
+        self.repair_next(cx, out);
     }
 
-    /// Whether [`heal`](Self::heal) has work to do.
-    pub(super) fn is_healing(&self) -> bool {
-        self.sweep.is_running() || self.healing.has_unsent()
+    /// Whether [`repair_next`](Self::repair_next) has work to do.
+    pub(super) fn is_repairing(&self) -> bool {
+        self.sweep.is_running() || self.repair.has_unsent()
     }
 
     /// Continues the sweep, and sends the next copies.
-    pub(super) fn heal(&mut self, cx: &Context, out: &mut dyn Effects) {
-        if self.healing.wants_keys() {
+    pub(super) fn repair_next(&mut self, cx: &Context, out: &mut dyn Effects) {
+        if self.repair.wants_keys() {
             self.sweeper(cx).advance(out);
         }
         self.healer(cx).send_next(out);
     }
 
-    /// Makes [`heal`](Self::heal) retransmit all unacknowledged copies: a peer has reconnected, and
+    /// Makes [`repair_next`](Self::repair_next) retransmit all unacknowledged copies: a peer has reconnected, and
     /// copies may have been lost with its previous connection.
     pub(super) fn reopen_copies(&mut self) {
-        self.healing.reopen(&mut self.inventory);
+        self.repair.reopen(&mut self.inventory);
     }
 
     /// Retransmits some unacknowledged copies; those of an owned key only if its last Put is `age`
     /// ticks old.
     pub(super) fn resend_copies(&mut self, cx: &Context, age: u64, out: &mut dyn Effects) {
-        let has_sent_all = !self.is_healing();
+        let has_sent_all = !self.is_repairing();
         self.healer(cx).resend(age, has_sent_all, out);
     }
 
     /// Ends the repair if all copies that this node is responsible for are in place. Returns
     /// whether they are.
-    pub(super) fn try_end_healing(&mut self, cx: &Context) -> bool {
+    pub(super) fn try_end_repair(&mut self, cx: &Context) -> bool {
         if self.sweep.is_running() {
             return false;
         }
         if self.unsettled() > 0 {
             return cx.planted.has(Defect::DoneWithoutAcks);
         }
-        self.healing.clear();
+        self.repair.clear();
         *self.inventory.has_unlisted() = false;
         true
     }
@@ -470,7 +471,7 @@ impl Slots {
     /// all holders of a key may be new to it, so that none of their disks has the record yet.
     pub(super) fn drop_surplus(&mut self, cx: &Context, retains: bool, out: &mut dyn Effects) {
         self.sweep.drop_surplus(cx, &mut self.inventory, retains);
-        self.blanks.drop_old(cx, &mut self.inventory, out);
+        self.tombstones.drop_old(cx, &mut self.inventory, out);
     }
 
     /// Drops surplus records that their new holders have, although the barrier is not complete.
@@ -479,30 +480,30 @@ impl Slots {
     }
 
     /// Drops old tombstones if this node serves alone.
-    pub(super) fn drop_blanks_alone(&mut self, cx: &Context) {
-        self.blanks.drop_alone(cx, &mut self.inventory);
+    pub(super) fn drop_tombstones_alone(&mut self, cx: &Context) {
+        self.tombstones.drop_alone(cx, &mut self.inventory);
     }
 
     /// Whether tombstones wait for a new view.
     pub(super) fn wants_view(&self, cx: &Context) -> bool {
-        self.blanks.wants_view(cx, &self.inventory)
+        self.tombstones.wants_view(cx, &self.inventory)
     }
 
     /// Whether a tombstone may be dropped in this view, or in the next one.
-    pub(super) fn has_blanks(&self) -> bool {
-        !self.blanks.is_empty()
+    pub(super) fn has_tombstones(&self) -> bool {
+        !self.tombstones.is_empty()
     }
 
     /// Checks all slots. Returns the name and the result of each check.
     pub(super) fn audit(&self, cx: &Context) -> [(&'static str, bool); 3] {
         let table = self.inventory.table();
         let is_stale = |place| self.sweep.is_stale(cx, &self.inventory, place);
-        let all_fit = table.unsorted().all(|(key, slot)| {
+        let all_reconciled = table.unsorted().all(|(key, slot)| {
             table.place_of(key.borrowed()).is_some_and(is_stale) || self.fits(cx, &key, slot)
         });
         [
             ("the roles in the slot table", table.is_tagged()),
-            ("the reconciled slots", all_fit),
+            ("the reconciled slots", all_reconciled),
             (
                 "the bytes and the under-replicated keys",
                 self.inventory.is_counted(),
@@ -518,8 +519,8 @@ impl Slots {
         let is_unsettled = slot.is_some_and(Slot::is_unsettled);
         let has_swept = !self.sweep.is_running();
         self.sweep.forget_history(is_surplus.then_some(key));
-        self.healing.forget_history(is_unsettled.then_some(key));
-        self.blanks.forget_history();
+        self.repair.forget_history(is_unsettled.then_some(key));
+        self.tombstones.forget_history();
         if !cx.layout.view().shares_load()
             && let Some(mut own) = self.inventory.owned(key)
         {
@@ -574,7 +575,7 @@ impl Slots {
         match slot {
             Slot::Own(own) => {
                 let is_listed = own.listed.lags && self.inventory.lagging().has(key, own.listed);
-                // Copies in `healing` are retransmitted without being in `lagging`. Without keepers
+                // Copies in `repair` are retransmitted without being in `lagging`. Without keepers
                 // there are no copies.
                 let is_elsewhere = own.unsettled || own.keepers.is_empty();
                 cx.layout.keepers(key, cx.layout.me()).eq(own.keeper_ids())
@@ -589,15 +590,15 @@ impl Slots {
             cx,
             sweep: &mut self.sweep,
             inventory: &mut self.inventory,
-            healing: &mut self.healing,
-            blanks: &mut self.blanks,
+            repair: &mut self.repair,
+            tombstones: &mut self.tombstones,
         }
     }
 
     fn healer<'a>(&'a mut self, cx: &'a Context) -> Healer<'a> {
         Healer {
             cx,
-            healing: &mut self.healing,
+            repair: &mut self.repair,
             inventory: &mut self.inventory,
         }
     }

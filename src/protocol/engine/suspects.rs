@@ -30,7 +30,7 @@
 //!
 //! Rule: **Poison messages** (retries).
 //!
-//! [`Suspects`] owns the requests that wait on probation, the current trial, and the latest member
+//! [`Probation`] owns the requests that wait on probation, the current trial, and the latest member
 //! losses. [`Trials`] sends those requests through the [`Router`].
 
 use std::collections::VecDeque;
@@ -64,11 +64,11 @@ const TURN_TICKS: u64 = 10;
 /// The requests of this node's clients that another node had when it died. They count as pending
 /// requests, whose number is limited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Suspects {
+pub(super) struct Probation {
     /// The requests that were not sent yet.
     waiting: VecDeque<Outbound>,
     /// Whether all copies are in place in this view.
-    is_calm: bool,
+    is_synced: bool,
     /// The request that was sent last. None once it is answered.
     trial: Option<Trial>,
     /// The tick at which the first request was sent. None once no other request waits.
@@ -98,7 +98,7 @@ struct Trial {
     since: u64,
 }
 
-impl Suspects {
+impl Probation {
     /// Records, just before a view is installed, which nodes are missing from it because they left
     /// gracefully.
     pub(super) fn record_leavers(&mut self, left: Vec<NodeId>) {
@@ -115,18 +115,22 @@ impl Suspects {
     pub(super) fn has(&self, key: &Key, forwards: &Forwards) -> bool {
         let trial = self.trial.iter().filter(|it| forwards.has(it.token));
         let trial = trial.map(|it| &it.key);
-        let mut keys = self.waiting.iter().map(|suspect| &suspect.key).chain(trial);
+        let mut keys = self
+            .waiting
+            .iter()
+            .map(|outbound| &outbound.key)
+            .chain(trial);
         keys.any(|of| of == key)
     }
 
     pub(super) fn requests(&self) -> impl Iterator<Item = &Pending> {
-        self.waiting.iter().map(|suspect| &suspect.pending)
+        self.waiting.iter().map(|outbound| &outbound.pending)
     }
 
     /// Removes a request that its client has cancelled.
     pub(super) fn withdraw(&mut self, token: u64) -> Option<Pending> {
         let at = self.requests().position(|p| p.token() == Some(token))?;
-        self.waiting.remove(at).map(|suspect| suspect.pending)
+        self.waiting.remove(at).map(|outbound| outbound.pending)
     }
 
     /// Records `now` as the time of the losses that have no time yet.
@@ -148,7 +152,7 @@ impl Suspects {
 
     /// Records a new view, in which copies may be missing.
     fn hold(&mut self, layout: &Layout) {
-        (self.is_calm, self.trial, self.since) = (false, None, None);
+        (self.is_synced, self.trial, self.since) = (false, None, None);
         let Some(lost) = layout.active_before().find(|id| self.has_died(layout, id)) else {
             return;
         };
@@ -186,7 +190,7 @@ impl Suspects {
 
 /// The poison message rule, with everything that it may touch.
 pub(super) struct Trials<'a> {
-    pub(super) suspects: &'a mut Suspects,
+    pub(super) probation: &'a mut Probation,
     pub(super) router: Router<'a>,
 }
 
@@ -195,7 +199,7 @@ impl Trials<'_> {
     /// until all copies are in place.
     pub(super) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
-        self.suspects.hold(layout);
+        self.probation.hold(layout);
         for forwarded in self.router.forwards.recall(layout.view()) {
             self.reconsider(forwarded, out);
         }
@@ -210,16 +214,20 @@ impl Trials<'_> {
         request: Request,
         out: &mut dyn Effects,
     ) {
-        if self.router.leave.is_quiescing() || !self.router.books.has_room_for(&request) {
+        if self.router.leave.is_quiescing() || !self.router.pending_requests.has_room_for(&request)
+        {
             // The home fires the timer again a moment later.
             return out.answer(token, Answer::Overloaded);
         }
-        let pending = self.router.books.enter(Origin::Local(token), request);
-        let suspect = Outbound { key, pending, dead };
-        if self.is_deadly(&suspect) {
-            return self.condemn(suspect, out);
+        let pending = self
+            .router
+            .pending_requests
+            .enter(Origin::Local(token), request);
+        let outbound = Outbound { key, pending, dead };
+        if self.is_deadly(&outbound) {
+            return self.condemn(outbound, out);
         }
-        self.suspects.waiting.push_back(suspect);
+        self.probation.waiting.push_back(outbound);
         self.try_next(out);
     }
 
@@ -235,17 +243,17 @@ impl Trials<'_> {
                 self.end_trial(token, out);
             } else {
                 // The actor was just passivated here, and its home does not know yet. The possible poison message is retried later.
-                self.suspects.waiting.push_back(request);
+                self.probation.waiting.push_back(request);
             }
         }
     }
 
     /// Records that all shards of this node have completed the barrier of `epoch`, and starts to
     /// send the requests on probation.
-    pub(super) fn calm(&mut self, epoch: Epoch, out: &mut dyn Effects) {
+    pub(super) fn synced(&mut self, epoch: Epoch, out: &mut dyn Effects) {
         let cx = self.router.cx;
         if epoch == cx.layout.epoch() && cx.barrier.is_complete() {
-            self.suspects.is_calm = true;
+            self.probation.is_synced = true;
             self.try_next(out);
         }
     }
@@ -253,23 +261,23 @@ impl Trials<'_> {
     /// Sends the next request on probation, if its turn has come.
     pub(super) fn try_next(&mut self, out: &mut dyn Effects) {
         let cx = self.router.cx;
-        while self.suspects.is_calm
+        while self.probation.is_synced
             && cx.layout.serves()
-            && !self.suspects.is_trying(self.router.forwards, cx.tick)
+            && !self.probation.is_trying(self.router.forwards, cx.tick)
         {
-            let Some(suspect) = self.suspects.waiting.pop_front() else {
-                self.suspects.since = None;
+            let Some(outbound) = self.probation.waiting.pop_front() else {
+                self.probation.since = None;
                 return;
             };
-            self.suspects.since.get_or_insert(cx.tick);
-            self.send(suspect, out);
+            self.probation.since.get_or_insert(cx.tick);
+            self.send(outbound, out);
         }
     }
 
     /// Records that the request forwarded with this token is answered. If it was on trial, the next
     /// one follows.
     pub(super) fn end_trial(&mut self, token: u64, out: &mut dyn Effects) {
-        let trial = &mut self.suspects.trial;
+        let trial = &mut self.probation.trial;
         if trial.take_if(|trial| trial.token == token).is_some() {
             self.try_next(out);
         }
@@ -279,8 +287,10 @@ impl Trials<'_> {
     /// A node that only lacks a quorum keeps these requests, as it keeps its forwarded ones.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
         if !self.router.cx.layout.serves() {
-            for Outbound { pending, .. } in std::mem::take(&mut self.suspects.waiting) {
-                self.router.books.finish(pending, Answer::Unknown, out);
+            for Outbound { pending, .. } in std::mem::take(&mut self.probation.waiting) {
+                self.router
+                    .pending_requests
+                    .finish(pending, Answer::Unknown, out);
             }
         }
     }
@@ -291,8 +301,8 @@ impl Trials<'_> {
         let (cx, to, mut request) = (self.router.cx, forwarded.to, forwarded.outbound);
         request.pending.mark_as_retry();
         // A quarantined request cannot crash a node.
-        let is_harmless = !forwarded.has_left || request.pending.request().is_condemned();
-        if self.suspects.has_died(&cx.layout, &to) && !is_harmless {
+        let is_harmless = !forwarded.has_left || request.pending.request().is_quarantined();
+        if self.probation.has_died(&cx.layout, &to) && !is_harmless {
             request.dead.push(to.name.clone());
         }
         if request.dead.is_empty() {
@@ -303,36 +313,41 @@ impl Trials<'_> {
         if self.is_deadly(&request) {
             return self.condemn(request, out);
         }
-        if cx.planted.has(Defect::SuspectAtOnce) {
+        if cx.planted.has(Defect::PoisonRetriedAtOnce) {
             return self.send(request, out);
         }
-        self.suspects.waiting.push_back(request);
+        self.probation.waiting.push_back(request);
     }
 
     /// Whether a request has crashed so many nodes that no handler may get it any more.
-    fn is_deadly(&self, suspect: &Outbound) -> bool {
-        suspect.dead.len() >= DEATHS_MAX && !self.router.cx.planted.has(Defect::SuspectForever)
+    fn is_deadly(&self, outbound: &Outbound) -> bool {
+        outbound.dead.len() >= DEATHS_MAX
+            && !self.router.cx.planted.has(Defect::PoisonRetriedForever)
     }
 
     /// Quarantines a poison message, and routes it to its actor.
-    fn condemn(&mut self, suspect: Outbound, out: &mut dyn Effects) {
-        let mut pending = suspect.pending;
-        self.router.books.condemn(&mut pending, &suspect.dead);
-        self.router.retry(&suspect.key, pending, None, out);
+    fn condemn(&mut self, outbound: Outbound, out: &mut dyn Effects) {
+        let mut pending = outbound.pending;
+        self.router
+            .pending_requests
+            .condemn(&mut pending, &outbound.dead);
+        self.router.retry(&outbound.key, pending, None, out);
     }
 
     /// Sends a request on probation to another node, which handles it or names the owner. The
     /// client is on this node, which must survive to answer. The request runs here only if no other
     /// node can have the actor.
-    fn send(&mut self, suspect: Outbound, out: &mut dyn Effects) {
+    fn send(&mut self, outbound: Outbound, out: &mut dyn Effects) {
         let (cx, router) = (self.router.cx, &mut self.router);
-        let key = router.slots.touch(cx, &suspect.key, out);
+        let key = router.slots.touch(cx, &outbound.key, out);
         let Some(to) = other_host(&cx.layout, &key).filter(|_| !router.slots.is_owned(key)) else {
-            return router.retry(&key, suspect.pending, None, out);
+            return router.retry(&key, outbound.pending, None, out);
         };
         let (key, since) = (key.to_key(), cx.tick);
-        let token = router.forwards.send(cx, router.books, to, suspect, out);
-        self.suspects.trial = Some(Trial { key, token, since });
+        let token = router
+            .forwards
+            .send(cx, router.pending_requests, to, outbound, out);
+        self.probation.trial = Some(Trial { key, token, since });
     }
 }
 
@@ -346,15 +361,15 @@ pub(super) fn last_word(
     request: &Request,
 ) -> Option<Answer> {
     let is_last = cx.barrier.is_complete() && cx.layout.view().members.len() == 1;
-    if !is_last || !request.is_condemned() {
+    if !is_last || !request.is_quarantined() {
         return None;
     }
-    let Snapshot { ring, .. } = match slots.snapshot(key) {
+    let Snapshot { dedup, .. } = match slots.snapshot(key) {
         None | Some([]) => Snapshot::default(),
         Some(data) => growing::read(data).ok()?,
     };
-    let is_new = ring.judge(request.ids(), cx.planted) == Known::New;
-    is_new.then(|| Answer::Condemned(Box::new((key.clone(), request.clone()))))
+    let is_new = dedup.judge(request.ids(), cx.planted) == Known::New;
+    is_new.then(|| Answer::Quarantined(Box::new((key.clone(), request.clone()))))
 }
 
 /// The first other node in the ranking of `key` that hosts its actor type.

@@ -211,7 +211,7 @@ impl Fixture {
             from,
             Msg::Claim {
                 key: self.key.clone(),
-                rests: 0,
+                passivations: 0,
             },
         )
     }
@@ -257,8 +257,8 @@ impl Fixture {
         shard
     }
 
-    pub(super) fn rest(&mut self) -> Vec<Effect> {
-        self.step(Input::Rest {
+    pub(super) fn passivate(&mut self) -> Vec<Effect> {
+        self.step(Input::Passivate {
             key: self.key.clone(),
             gen_: Epoch(1),
         })
@@ -270,7 +270,12 @@ impl Fixture {
         self.hear(name, Msg::HoldAck { key, gen_, ver })
     }
 
-    pub(super) fn granted(&mut self, ver: u64, state: &'static str, rests: u64) -> Vec<Effect> {
+    pub(super) fn granted(
+        &mut self,
+        ver: u64,
+        state: &'static str,
+        passivations: u64,
+    ) -> Vec<Effect> {
         self.hear(
             "a@h",
             Msg::Grant {
@@ -278,7 +283,7 @@ impl Fixture {
                 gen_: Epoch(1),
                 ver,
                 data: data(state),
-                rests,
+                passivations,
             },
         )
     }

@@ -13,20 +13,20 @@
 //!
 //! A call that crashes its node must not crash the next home, too. If the timer was due before a
 //! member was lost, that member may have had the call, and the home may have been lost with it. So
-//! such a call is a possible poison message: see `suspects`. If a second member was lost after the
+//! such a call is a possible poison message: see `probation`. If a second member was lost after the
 //! next barrier, and the timer still exists, the actor gets the call quarantined, and the timer
 //! ends.
 //!
 //! Rule: **Timers** (casts and timers).
 //!
 //! The slots index the timer of every state that they store. This rule sets when to check a timer
-//! again, and timestamps the losses in [`Suspects`]. It reads the context, the forwards and the
+//! again, and timestamps the losses in [`Probation`]. It reads the context, the forwards and the
 //! snapshots.
 
 use super::context::Context;
 use super::forwards::Forwards;
 use super::slots::Slots;
-use super::suspects::Suspects;
+use super::suspects::Probation;
 use crate::protocol::snapshot;
 use crate::protocol::types::{Key, NodeName};
 
@@ -54,7 +54,7 @@ pub struct Due {
     /// Its key.
     pub key: Key,
     /// The lost nodes that this call may have crashed. If there are any, the call goes to
-    /// [`Engine::ask_suspect`](super::Engine::ask_suspect).
+    /// [`Engine::ask_on_probation`](super::Engine::ask_on_probation).
     pub dead: Vec<NodeName>,
 }
 
@@ -62,11 +62,11 @@ pub struct Due {
 pub(super) fn due(
     cx: &Context,
     slots: &mut Slots,
-    suspects: &mut Suspects,
+    probation: &mut Probation,
     forwards: &Forwards,
     now: u64,
 ) -> Vec<Due> {
-    suspects.date_losses(now);
+    probation.date_losses(now);
     shorten(slots, now);
     let mut due = slots.timers().due(now, DUE_MAX);
     due.retain(|key| {
@@ -75,11 +75,11 @@ pub(super) fn due(
         slots.timers().set(key, Some(again));
         wrong.is_none()
     });
-    due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !suspects.has(key, forwards));
+    due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !probation.has(key, forwards));
     due.retain(|key| !slots.is_unavailable(cx, key));
     let due = due.into_iter().map(|key| Due {
         // The call may have crashed any member that was lost since the timer could first fire.
-        dead: suspects.lost_since(rings_since(slots, &key, now)),
+        dead: probation.lost_since(fires_since(slots, &key, now)),
         key,
     });
     due.collect()
@@ -94,7 +94,7 @@ pub(super) fn time_of(slots: &Slots, key: &Key, now: u64) -> u64 {
 /// The earliest time at which a node may have had the call of a timer: when the timer was both due
 /// and the first of its actor. The latter time is from the owner's clock. If that clock is ahead of
 /// ours, it must not hide the losses that the call causes.
-fn rings_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
+fn fires_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
     let timer = snapshot::first_timer(slots.snapshot(key)?)?;
     let is_ahead = timer.first_since > now.saturating_add(AHEAD_MS);
     Some(if is_ahead {

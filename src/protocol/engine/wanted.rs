@@ -18,17 +18,17 @@ struct Want {
     /// The tick of the last claim.
     claimed_at: u64,
     /// The shard's count of passivations when the first of these requests arrived.
-    rests: u64,
+    passivations: u64,
 }
 
 impl Wanted {
-    /// Queues a request behind the others for `key`. `rests`: the shard's current count of
+    /// Queues a request behind the others for `key`. `passivations`: the shard's current count of
     /// passivations.
-    pub(super) fn push(&mut self, key: &Key, pending: Pending, rests: u64) {
+    pub(super) fn push(&mut self, key: &Key, pending: Pending, passivations: u64) {
         let want = self.by_key.entry(key.clone()).or_insert_with(|| Want {
             pending: VecDeque::new(),
             claimed_at: 0,
-            rests,
+            passivations,
         });
         want.pending.push_back(pending);
     }
@@ -43,24 +43,24 @@ impl Wanted {
     }
 
     /// The shard's count of passivations when the first waiting request for `key` arrived.
-    pub(super) fn rests(&self, key: &Key) -> Option<u64> {
-        self.by_key.get(key).map(|want| want.rests)
+    pub(super) fn passivations(&self, key: &Key) -> Option<u64> {
+        self.by_key.get(key).map(|want| want.passivations)
     }
 
     /// Treats the requests for `key` as if they had arrived when the shard's count of passivations
-    /// was `rests`.
-    pub(super) fn renew(&mut self, key: &Key, rests: u64) {
+    /// was `passivations`.
+    pub(super) fn renew(&mut self, key: &Key, passivations: u64) {
         if let Some(want) = self.by_key.get_mut(key) {
-            want.rests = rests;
+            want.passivations = passivations;
         }
     }
 
-    /// Records that this node claims `key` now. Returns the [`rests`](Self::rests) for the claim;
+    /// Records that this node claims `key` now. Returns the [`passivations`](Self::passivations) for the claim;
     /// none if no request waits.
     pub(super) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let want = self.by_key.get_mut(key)?;
         want.claimed_at = tick;
-        Some(want.rests)
+        Some(want.passivations)
     }
 
     pub(super) fn keys(&self) -> Vec<Key> {

@@ -13,7 +13,7 @@ use super::later::LATER;
 
 /// Deserializes one value.
 pub(super) struct Reader<'de> {
-    rest: &'de [u8],
+    remaining: &'de [u8],
     /// Whether the value ends with the input. A struct has no length prefix then.
     is_last: bool,
 }
@@ -21,28 +21,28 @@ pub(super) struct Reader<'de> {
 impl<'de> Reader<'de> {
     pub(super) fn new(bytes: &'de [u8]) -> Self {
         Self {
-            rest: bytes,
+            remaining: bytes,
             is_last: true,
         }
     }
 
     /// The unread bytes.
-    pub(super) fn rest(self) -> &'de [u8] {
-        self.rest
+    pub(super) fn remaining(self) -> &'de [u8] {
+        self.remaining
     }
 
     #[inline]
     fn byte(&mut self) -> Result<u8, Error> {
-        let (&byte, rest) = self.rest.split_first().ok_or(Error::Malformed)?;
-        self.rest = rest;
+        let (&byte, remaining) = self.remaining.split_first().ok_or(Error::Malformed)?;
+        self.remaining = remaining;
         Ok(byte)
     }
 
     #[inline]
     pub(super) fn number(&mut self) -> Result<u64, Error> {
-        match self.rest {
-            [short @ 0..=0x7f, rest @ ..] => {
-                self.rest = rest;
+        match self.remaining {
+            [short @ 0..=0x7f, remaining @ ..] => {
+                self.remaining = remaining;
                 Ok(u64::from(*short))
             }
             _ => self.long_number(),
@@ -73,8 +73,11 @@ impl<'de> Reader<'de> {
     #[inline]
     pub(super) fn with_length(&mut self) -> Result<&'de [u8], Error> {
         let length = self.count()?;
-        let (own, rest) = self.rest.split_at_checked(length).ok_or(Error::Malformed)?;
-        self.rest = rest;
+        let (own, remaining) = self
+            .remaining
+            .split_at_checked(length)
+            .ok_or(Error::Malformed)?;
+        self.remaining = remaining;
         Ok(own)
     }
 
@@ -91,11 +94,11 @@ impl<'de> Reader<'de> {
     /// Reads as many fields of a struct as the input has.
     fn fields<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value, Error> {
         let own = match self.is_last {
-            true => take(&mut self.rest),
+            true => take(&mut self.remaining),
             false => self.with_length()?,
         };
         let reader = &mut Self {
-            rest: own,
+            remaining: own,
             is_last: false,
         };
         visitor.visit_seq(ElementReader { reader, left: None })
@@ -120,7 +123,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     ) -> Result<Option<T::Value>, Error> {
         match &mut self.left {
             Some(0) => return Ok(None),
-            None if self.reader.rest.is_empty() => return Ok(None),
+            None if self.reader.remaining.is_empty() => return Ok(None),
             Some(left) => *left -= 1,
             None => {}
         }
@@ -129,7 +132,7 @@ impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
 
     fn size_hint(&self) -> Option<usize> {
         // Each value takes at least one byte.
-        Some(self.left?.min(self.reader.rest.len()))
+        Some(self.left?.min(self.reader.remaining.len()))
     }
 }
 
@@ -202,14 +205,14 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         if name == LATER {
-            return visitor.visit_borrowed_bytes(take(&mut self.rest));
+            return visitor.visit_borrowed_bytes(take(&mut self.remaining));
         }
         visitor.visit_newtype_struct(self)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let count = self.count()?;
-        if count > self.rest.len() {
+        if count > self.remaining.len() {
             return Err(Error::Malformed);
         }
         self.elements(count, visitor)
@@ -250,7 +253,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
             }
             _ => {
                 // The length of an unknown variant is unknown, so nothing after it can be read.
-                self.rest = &[];
+                self.remaining = &[];
                 Err(Error::NotKnown)
             }
         }

@@ -179,12 +179,12 @@ mod tests {
             copies.vanish(&[], &view(later));
         }
         let last = view(views[views.len() - 1]);
-        let rest = View {
+        let remaining = View {
             members: last.members[2..].to_vec(),
             ..last.clone()
         };
-        copies.vanish(&last.members[..2], &rest);
-        copies.stand(1, &rest)
+        copies.vanish(&last.members[..2], &remaining);
+        copies.stand(1, &remaining)
     }
 
     #[test]

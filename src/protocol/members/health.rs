@@ -187,7 +187,7 @@ impl Health {
     }
 
     /// Whether all members are linked, and none has been silent for half the suspicion timeout.
-    pub(super) fn is_calm(&self, facts: &Facts) -> bool {
+    pub(super) fn is_all_healthy(&self, facts: &Facts) -> bool {
         let soon = facts.timings().suspicion.0 / 2;
         let mut peers = self.peers.values();
         peers.all(|it| it.unlinked_since.is_none() && (facts.now - it.heard).0 < soon)

@@ -113,9 +113,9 @@ impl Outages {
             let may_come = |it: &Absent| is_awaited(view, it) && !has_store(view, it);
             if outage.absent.iter().any(is_witness) {
                 if is_durable && (has_waited || is_late || !outage.absent.iter().any(may_come)) {
-                    let mut rest = outage.clone();
-                    rest.absent.retain(|it| !is_witness(it));
-                    next.continue_outage(outage.since, rest.narrowed());
+                    let mut remainder = outage.clone();
+                    remainder.absent.retain(|it| !is_witness(it));
+                    next.continue_outage(outage.since, remainder.narrowed());
                 }
             } else if is_late || !outage.absent.iter().any(|it| is_awaited(view, it)) {
                 next.give_up_outage(outage.since);

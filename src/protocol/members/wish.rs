@@ -114,8 +114,8 @@ impl ViewPlanner {
         // After a partition the links return one by one, so a member that is not linked yet may
         // well be alive.
         let is_recent = |last| facts.now - last < facts.timings().suspicion;
-        let is_healing = self.last_without_quorum.is_some_and(is_recent);
-        if is_healing && !out.iter().all(|id| facts.dead.contains(id)) {
+        let is_reconnecting = self.last_without_quorum.is_some_and(is_recent);
+        if is_reconnecting && !out.iter().all(|id| facts.dead.contains(id)) {
             return None;
         }
         let mut dead = out.iter().filter(|id| facts.dead.contains(id));

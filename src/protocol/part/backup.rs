@@ -21,10 +21,10 @@ use super::super::blob::{self, Blob, Raw};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::growing::Later;
-use super::super::ring::{Ids, Known, RING_LEN, Ring, is_long};
+use super::super::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, Known, is_long};
 use super::super::snapshot::{self, BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
 use super::requests;
-use super::schedule::{Rung, Schedule, TimerChange};
+use super::schedule::{Schedule, TimerChange, TimerOutcome};
 
 /// From this size in bytes, a state shares the memory of its serialized backup.
 const SHARED_FROM: usize = 1_024;
@@ -32,7 +32,7 @@ const SHARED_FROM: usize = 1_024;
 /// The backup of one running actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Backup {
-    ring: Ring,
+    dedup: DedupWindow,
     /// The serialized state. None if no call has succeeded since the actor was created or deleted.
     state: Option<Blob>,
     /// Only an actor with a state has timers.
@@ -40,13 +40,13 @@ pub struct Backup {
     /// Unknown fields that a node of a later release has written beside the state.
     later: Later,
     /// The outcome of the first timer, if the current request fires it.
-    rung: Option<Rung>,
+    fired: Option<TimerOutcome>,
     /// The version, as the shard will count it.
     ver: u64,
     /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
     is_ahead: bool,
     /// How many replies the dedup window keeps.
-    ring_len: u8,
+    dedup_len: u8,
     planted: Planted,
 }
 
@@ -104,7 +104,7 @@ impl Backup {
     /// The bytes are not a valid backup.
     pub fn read(data: &[u8], ver: u64) -> Result<Self, String> {
         let Snapshot {
-            ring,
+            dedup,
             content,
             named,
             later,
@@ -118,14 +118,14 @@ impl Backup {
             Content::Timed(timer, state) => (Some(timer), Some(state)),
         };
         Ok(Self {
-            ring,
+            dedup,
             state,
             timers: Schedule::new(timer, named),
             later,
-            rung: None,
+            fired: None,
             ver,
             is_ahead: false,
-            ring_len: RING_LEN as u8,
+            dedup_len: DEDUP_WINDOW_LEN as u8,
             planted: Planted::NONE,
         })
     }
@@ -148,7 +148,7 @@ impl Backup {
         };
         // A timer that has fired makes room for the state. The time does not affect the size.
         let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
-        let next = counts.then(|| self.timers.after(self.rung, timers.to_vec(), 0));
+        let next = counts.then(|| self.timers.after(self.fired, timers.to_vec(), 0));
         let next = next.and_then(Result::ok);
         let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
         (after + of_timers.1).saturating_sub(before + of_timers.0)
@@ -156,9 +156,9 @@ impl Backup {
 
     /// For checks: shrinks the dedup window, and plants defects.
     #[must_use]
-    pub fn for_checks(self, ring_len: u8, planted: Planted) -> Self {
+    pub fn for_checks(self, dedup_len: u8, planted: Planted) -> Self {
         Self {
-            ring_len,
+            dedup_len,
             planted,
             ..self
         }
@@ -191,30 +191,32 @@ impl Backup {
     /// The names of the timers that are due at `now_ms`, except the one that the current request
     /// fires.
     pub fn overdue(&self, now_ms: u64) -> Vec<SmolStr> {
-        let others = self.timers().iter().skip(self.rung.is_some().into());
+        let others = self.timers().iter().skip(self.fired.is_some().into());
         let due = others.filter(|it| it.time() <= now_ms && !it.name.is_empty());
         due.map(|it| it.name.clone()).collect()
     }
 
     /// The timer that a request fires, unless it has already fired.
     pub fn due_timer(&mut self, request: &Request) -> Option<&Timer> {
-        let call = request.condemned().map_or(request.call(), |(_, call)| call);
+        let call = request
+            .quarantined()
+            .map_or(request.call(), |(_, call)| call);
         let timer =
-            requests::time_of(call).and_then(|due| self.timers.rung_by(due, request.made_ms));
-        self.rung = timer.map(|_| Rung::Unread);
+            requests::time_of(call).and_then(|due| self.timers.fired_by(due, request.made_ms));
+        self.fired = timer.map(|_| TimerOutcome::Unread);
         timer
     }
 
     /// Whether the current request fires a timer.
     pub fn is_timer_firing(&self) -> bool {
-        self.rung.is_some()
+        self.fired.is_some()
     }
 
     /// Ends the due timer, or its current round, since the handler is about to run. The next backup
     /// records that, even if the handler fails.
     pub fn end_timer(&mut self) {
-        if self.rung.is_some() && !self.planted.has(Defect::TimerKept) {
-            self.rung = Some(Rung::Handled);
+        if self.fired.is_some() && !self.planted.has(Defect::TimerKept) {
+            self.fired = Some(TimerOutcome::Handled);
         }
     }
 
@@ -222,21 +224,21 @@ impl Backup {
     /// again.
     pub fn skip_timer(&mut self, request: &Request) {
         let blamed = request
-            .condemned()
+            .quarantined()
             .and_then(|(_, call)| requests::time_of(call));
         // A late duplicate must not end the next timer. Only a home of release 0.2.2 sends no exact
         // time.
         let is_blamed = |timer: &&Timer| Some(timer.due) == blamed || request.made_ms == 0;
-        self.rung = self
+        self.fired = self
             .due_timer(request)
             .filter(is_blamed)
-            .map(|_| Rung::Condemned);
+            .map(|_| TimerOutcome::Quarantined);
     }
 
     /// The cast with which the actor fires its next named timer, after `request` has fired one and
     /// made a version. The home alone would fire only one per tick. The time of these casts does
     /// not advance, so the chain terminates.
-    pub fn next_ring(&self, request: &Request) -> Option<Request> {
+    pub fn next_timer_request(&self, request: &Request) -> Option<Request> {
         requests::time_of(request.call())?;
         let next = self.timers().first().filter(|it| !it.name.is_empty())?;
         (next.due <= request.made_ms).then(|| requests::timer(next.due, request.made_ms))
@@ -259,20 +261,22 @@ impl Backup {
 
     /// Remembers a request that changed nothing, without making a version for the id of its client.
     pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
-        if self.ring.is_aging() {
-            self.ring.pass(now_ms());
+        if self.dedup.is_aging() {
+            self.dedup.pass(now_ms());
         }
-        self.ring
-            .remember(request.ids(), reply, self.ring_len.into());
+        self.dedup
+            .remember(request.ids(), reply, self.dedup_len.into());
         self.is_ahead = true;
     }
 
     /// By how many bytes this reply would grow the dedup window, where it may evict others. This
     /// copies the window.
     pub fn growth_by_reply(&self, request: &Request, reply: &[u8]) -> usize {
-        let mut ring = self.ring.clone();
-        ring.remember(request.ids(), reply, self.ring_len.into());
-        ring.weight_with(0).saturating_sub(self.ring.weight_with(0))
+        let mut dedup = self.dedup.clone();
+        dedup.remember(request.ids(), reply, self.dedup_len.into());
+        dedup
+            .weight_with(0)
+            .saturating_sub(self.dedup.weight_with(0))
     }
 
     /// Remembers that a request failed with this reply. Returns the new version of the backup, if
@@ -290,15 +294,15 @@ impl Backup {
         if let Failure::Passing = failure {
             // The client may retry, but no duplicate of this attempt may be executed.
             request.once = false;
-            self.rung = self.rung.map(|_| Rung::Unfinished);
+            self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
         } else if let Failure::NoRoom = failure {
             // No version is made, since a keeper may have no room even for that.
-            (request.once, self.rung) = (false, None);
+            (request.once, self.fired) = (false, None);
         } else if self.planted.has(Defect::FailureEndsRounds) {
-            self.rung = self.rung.map(|_| Rung::Condemned);
+            self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
         }
         let written = self.record(&request, reply, Change::None, Vec::new(), ends, now_ms);
-        self.rung = None;
+        self.fired = None;
         written.ok().flatten()
     }
 
@@ -306,22 +310,22 @@ impl Backup {
     /// version, or some ids may have expired. A passivated actor may never be called again, and
     /// must not keep expired ids for ever.
     pub fn last_words(&self, now_ms: impl Fn() -> u64) -> Option<LastWords> {
-        let data = if self.ring.is_aging() {
-            let mut ring = self.ring.clone();
-            ring.pass(now_ms());
-            self.encode(&ring)
+        let data = if self.dedup.is_aging() {
+            let mut dedup = self.dedup.clone();
+            dedup.pass(now_ms());
+            self.encode(&dedup)
         } else {
-            self.is_ahead.then(|| self.encode(&self.ring))?
+            self.is_ahead.then(|| self.encode(&self.dedup))?
         };
         let (ver, data) = (self.ver, data.ok()?);
         Some(LastWords { ver, data })
     }
 
     fn known(&self, ids: Ids) -> Option<Retry> {
-        match self.ring.judge(ids, self.planted) {
+        match self.dedup.judge(ids, self.planted) {
             Known::New => None,
             Known::Replied(reply) => Some(Retry::Replied(reply.into())),
-            Known::Forgotten => Some(match self.ring.has_failed(ids) {
+            Known::Forgotten => Some(match self.dedup.has_failed(ids) {
                 Some(true) => Retry::Failed,
                 Some(false) => Retry::CarriedOut,
                 None => Retry::Unknown,
@@ -341,11 +345,11 @@ impl Backup {
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
         let mut schedule = None;
-        if self.rung.is_some() || !timers.is_empty() {
+        if self.fired.is_some() || !timers.is_empty() {
             // If our clock is behind the home's, the home would otherwise fire the next round at
             // once.
-            let now_ms = now_ms().max(self.rung.map_or(0, |_| request.made_ms));
-            let next = self.timers.after(self.rung, timers, now_ms)?;
+            let now_ms = now_ms().max(self.fired.map_or(0, |_| request.made_ms));
+            let next = self.timers.after(self.fired, timers, now_ms)?;
             schedule = (next != self.timers).then_some(next);
         }
         let is_timed_anew = schedule.is_some();
@@ -354,7 +358,7 @@ impl Backup {
         let has_update = is_remembered || is_timed_anew || end && self.is_ahead;
         let (state, lasts) = match change {
             Change::None if !has_update => {
-                self.rung = None;
+                self.fired = None;
                 return Ok(None);
             }
             Change::None => (self.state.clone(), request.once || is_timed_anew || end),
@@ -364,17 +368,17 @@ impl Backup {
         let of_state = state.as_ref().map_or(0, |state| state.len());
         let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
         let of_reply = if is_remembered { reply.len() } else { 0 };
-        let of_ring = self.ring.weight_with(of_reply);
-        let len = of_state + of_timers + of_ring + self.later.len();
+        let of_dedup = self.dedup.weight_with(of_reply);
+        let len = of_state + of_timers + of_dedup + self.later.len();
         blob::check_length(len, BACKUP_BYTES_MAX)?;
-        if self.ring.is_aging() {
-            self.ring.pass(now_ms());
+        if self.dedup.is_aging() {
+            self.dedup.pass(now_ms());
         }
         if is_remembered {
-            self.ring
-                .remember(request.ids(), reply, self.ring_len.into());
+            self.dedup
+                .remember(request.ids(), reply, self.dedup_len.into());
         }
-        self.rung = None;
+        self.fired = None;
         if state.is_none() {
             (self.timers, self.later) = Default::default();
         } else if let Some(schedule) = schedule {
@@ -386,13 +390,13 @@ impl Backup {
             return Ok(None);
         }
         self.ver += 1;
-        let data = self.encode(&self.ring)?;
+        let data = self.encode(&self.dedup)?;
         self.share(&data);
         Ok(Some(data))
     }
 
     /// Serializes the backup with this dedup window.
-    fn encode(&self, ring: &Ring) -> Result<Blob, String> {
+    fn encode(&self, dedup: &DedupWindow) -> Result<Blob, String> {
         let content = match (&self.state, self.timers.unnamed()) {
             (None, _) => Content::Nothing,
             (Some(state), None) => Content::State(Raw(state)),
@@ -401,7 +405,7 @@ impl Backup {
         let named: Vec<&Timer> = self.timers.named().collect();
         SnapshotRef {
             content,
-            ring,
+            dedup,
             named: &named,
             later: &self.later,
         }
@@ -448,24 +452,24 @@ mod tests {
     }
 
     #[test]
-    fn a_server_forgets_the_ids_of_clients_with_time_also_when_it_goes_to_rest() {
+    fn client_ids_expire_also_when_an_actor_is_passivated() {
         let (mut backup, [request, _]) = called_often();
         // As if the latest call had been long ago.
-        backup.ring.pass(1);
+        backup.dedup.pass(1);
         let LastWords { data, ver } = backup
             .last_words(clock::now_ms)
             .expect("there is something to forget");
         let mut rested = Backup::read(&data, ver).expect("it is whole");
-        assert_eq!((ver, rested.ring.is_aging()), (99, false));
-        let mut awake = backup.ring.clone();
-        assert!(awake.is_aging());
-        awake.pass(clock::now_ms());
-        assert_eq!(awake, rested.ring);
+        assert_eq!((ver, rested.dedup.is_aging()), (99, false));
+        let mut active = backup.dedup.clone();
+        assert!(active.is_aging());
+        active.pass(clock::now_ms());
+        assert_eq!(active, rested.dedup);
         // The entries stay, and only they identify a retry now.
-        let known = rested.ring.judge(request.ids(), Planted::NONE);
+        let known = rested.dedup.judge(request.ids(), Planted::NONE);
         assert_eq!(known, Known::New);
         commit(&mut rested, 100, b"");
-        assert!(rested.ring.is_aging(), "the 33rd reply from the end");
+        assert!(rested.dedup.is_aging(), "the 33rd reply from the end");
     }
 
     #[test]
@@ -475,12 +479,12 @@ mod tests {
             id: Some(RequestId(1_000)),
             ..call::without_id(b"")
         };
-        let before = backup.ring.clone();
+        let before = backup.dedup.clone();
         let mut read = |len| {
             let reply = vec![0; len];
             let written = backup.write(&request, &reply, Change::None, Vec::new(), clock::now_ms);
             assert_eq!(written, Ok(None));
-            backup.ring == before
+            backup.dedup == before
         };
         let short = (1..).take_while(|len| !is_long(*len)).last();
         let short = short.expect("some replies are short");
@@ -524,11 +528,11 @@ mod tests {
     fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
-        let data = backup.encode(&backup.ring).expect("it has room");
+        let data = backup.encode(&backup.dedup).expect("it has room");
         let added = [&data, &b"\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
-        let written = backup.encode(&backup.ring).expect("it has room");
+        let written = backup.encode(&backup.dedup).expect("it has room");
         assert!(written.ends_with(b"more fields"));
         let request = call::without_id(b"");
         let deleted = backup.write(&request, b"", Change::Deleted, Vec::new(), clock::now_ms);
@@ -548,10 +552,10 @@ mod tests {
         backup
             .write(&call::without_id(b""), b"", state, timers, || 0)
             .expect("it has room");
-        let ring = requests::timer(hour, hour + 30);
-        backup.due_timer(&ring);
+        let request = requests::timer(hour, hour + 30);
+        backup.due_timer(&request);
         backup.end_timer();
-        backup.fail(&ring, b"", Failure::Final, || 530);
+        backup.fail(&request, b"", Failure::Final, || 530);
         assert_eq!(backup.timers()[0].due, hour + 500);
     }
 

@@ -203,18 +203,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cast_waits_for_the_lease_and_keeps_its_server_awake() {
+    fn a_cast_waits_for_the_lease_and_keeps_its_actor_active() {
         let mut pair = Pair::new();
         let lease = std::mem::replace(&mut pair.lease, Leased::NO);
         let (cast, _) = cast(&mut pair, 1);
-        assert!(!pair.rests() && !pair.owner.is_quiet());
+        assert!(!pair.passivates() && !pair.owner.is_quiet());
         pair.lease = lease;
         assert_eq!(wait(&mut pair, 1), [], "no call overtakes it");
         assert_eq!(
             pair.step(Input::Leased),
             [cast, Effect::BackedUp { token: 7 }]
         );
-        assert!(pair.rests() && pair.owner.is_quiet());
+        assert!(pair.passivates() && pair.owner.is_quiet());
     }
 
     #[test]

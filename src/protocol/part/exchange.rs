@@ -129,7 +129,7 @@ impl Exchange {
     }
 
     /// Backpressure on repair: whether the outbox of every peer can take more repair copies.
-    pub(super) fn has_room_to_heal(&self) -> bool {
+    pub(super) fn has_room_for_repair(&self) -> bool {
         let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.heals() < pace::AHEAD_MAX;
         self.outboxes.iter().all(has_room)
     }

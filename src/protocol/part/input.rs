@@ -101,12 +101,12 @@ pub enum Input {
     /// The supervisor restarts an actor.
     Restart { key: Key, gen_: Epoch },
     /// An actor is idle, and may be passivated.
-    Rest {
+    Passivate {
         key: Key,
         gen_: Epoch,
         words: Option<LastWords>,
     },
-    /// An actor should move to the member `to`. The shard defers its requests, and the next `Rest` that succeeds completes the move.
+    /// An actor should move to the member `to`. The shard defers its requests, and the next `Passivate` that succeeds completes the move.
     Move { key: Key, gen_: Epoch, to: NodeId },
 
     /// The memory limits that follow from the members' latest reports.
@@ -130,10 +130,10 @@ pub enum Input {
     Purged(Epoch),
     /// This incarnation of the node has ended, and the driver has stopped all actors. The shard
     /// drops all state, and continues as `me`.
-    Dissolve { me: NodeId, view: View },
+    Reset { me: NodeId, view: View },
     /// All shards of the node have completed the barrier of this epoch, and it is this shard's turn
     /// to send its possible poison messages.
-    Calm(Epoch),
+    Synced(Epoch),
     /// The node has a lease again.
     Leased,
     /// The node does not serve. The shard refuses the requests that have not started.
@@ -147,5 +147,5 @@ pub enum Input {
     /// actors.
     Tick { now_ms: u64 },
     /// The driver has time for background repair: see [`Deadline::Now`](super::Deadline::Now).
-    Heal,
+    Repair,
 }

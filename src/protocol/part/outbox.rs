@@ -302,10 +302,10 @@ impl Outbox {
                 awaited += 1;
             }
         }
-        let healing = frame.len();
+        let repair_start = frame.len();
         let is_asked = engine.held_bytes() > 0;
         let hurries = !engine.view().leaving.is_empty();
-        let Pace { count, bytes } = Pace::beside(awaited, healing - begun, is_asked, hurries);
+        let Pace { count, bytes } = Pace::beside(awaited, repair_start - begun, is_asked, hurries);
         for number in 0..count {
             if number % PREFETCHED == 0 {
                 let ahead = self.heals.ahead();
@@ -313,7 +313,7 @@ impl Outbox {
             }
             let Some(key) = self.heals.pop() else { break };
             copy(frame, key);
-            if frame.len() - healing >= bytes {
+            if frame.len() - repair_start >= bytes {
                 break;
             }
         }
@@ -410,13 +410,13 @@ mod tests {
         outbox.copy(&key("b"), false);
         outbox.copy(&key("d"), true);
         let put = |outbox: &mut Outbox| outbox.puts.pop();
-        let heal = |outbox: &mut Outbox| outbox.heals.pop();
+        let repair = |outbox: &mut Outbox| outbox.heals.pop();
         assert_eq!(put(&mut outbox), Some(key("b")));
-        assert_eq!(heal(&mut outbox), Some(key("a")));
+        assert_eq!(repair(&mut outbox), Some(key("a")));
         assert_eq!(put(&mut outbox), Some(key("d")));
-        assert_eq!(heal(&mut outbox), Some(key("c")));
+        assert_eq!(repair(&mut outbox), Some(key("c")));
         assert!(!outbox.is_ready(true));
-        assert_eq!((put(&mut outbox), heal(&mut outbox)), (None, None));
+        assert_eq!((put(&mut outbox), repair(&mut outbox)), (None, None));
     }
 
     #[test]

@@ -81,9 +81,9 @@ mod tests {
     #[test]
     fn a_node_that_leaves_waits_for_fewer_frames_and_clients_for_no_longer_ones() {
         for is_asked in [false, true] {
-            let (calm, bytes) = pace(0, 0, is_asked);
+            let (normal, bytes) = pace(0, 0, is_asked);
             let hurried = Pace::beside(0, 0, is_asked, true);
-            assert_eq!((hurried.count, hurried.bytes), (HURRY * calm, bytes));
+            assert_eq!((hurried.count, hurried.bytes), (HURRY * normal, bytes));
         }
     }
 }

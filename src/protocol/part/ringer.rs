@@ -18,7 +18,7 @@ use super::requests;
 /// The timer calls that a shard itself waits for. They are requests in the engine, so the engine's
 /// limit bounds them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Ringer {
+pub(super) struct TimerDispatcher {
     /// By token: the actor, and for how many ticks the call has waited.
     open: BTreeMap<u64, (Key, u32)>,
     /// How many tokens were used.
@@ -26,9 +26,9 @@ pub(super) struct Ringer {
     is_muted: bool,
 }
 
-impl Ringer {
+impl TimerDispatcher {
     /// Calls the actors whose timers are due, and whose home is this node.
-    pub(super) fn ring(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
+    pub(super) fn fire_due(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
         if self.is_muted {
             return;
         }
@@ -41,7 +41,7 @@ impl Ringer {
                 let token = OWN_TOKENS + self.used;
                 self.used += 1;
                 self.open.insert(token, (key, 0));
-                engine.ask_suspect(token, due, request, out);
+                engine.ask_on_probation(token, due, request, out);
             }
         }
     }

@@ -31,7 +31,7 @@ pub const TIMERS_MAX: usize = 1_000;
 
 /// The retry window of a timer whose handler could not reach another actor. The ids of the
 /// handler's calls are deduplicated for as long.
-const RINGS_MS: u64 = REMEMBERED_MS;
+const RETRY_WINDOW_MS: u64 = REMEMBERED_MS;
 
 /// The retry delay (a fixed backoff) of a timer.
 const PUT_OFF_MS: u64 = 1_000;
@@ -54,7 +54,7 @@ pub enum TimerChange {
 
 /// The outcome of the first timer's call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Rung {
+pub(super) enum TimerOutcome {
     /// No handler ran, since this release cannot deserialize the call or the state. The timer stays
     /// for a release that can.
     Unread,
@@ -63,7 +63,7 @@ pub(super) enum Rung {
     /// The handler could not reach another actor.
     Unfinished,
     /// The call is a poison message: nodes died with it. The timer ends, even a repeating one.
-    Condemned,
+    Quarantined,
 }
 
 /// The timers of one actor, ordered by due time. Their names are unique.
@@ -96,7 +96,7 @@ impl Schedule {
     /// The first timer, if a request for the time `due`, made at `now`, fires it. A home of release
     /// 0.2.2 knows only the unnamed timer, and sends its own time as `due`. So any later time fires
     /// that timer.
-    pub(super) fn rung_by(&self, due: u64, now: u64) -> Option<&Timer> {
+    pub(super) fn fired_by(&self, due: u64, now: u64) -> Option<&Timer> {
         let first = self.0.first()?;
         (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
     }
@@ -113,12 +113,12 @@ impl Schedule {
     /// The handler has set too many timers.
     pub(super) fn after(
         &self,
-        rung: Option<Rung>,
+        outcome: Option<TimerOutcome>,
         changes: Vec<TimerChange>,
         now: u64,
     ) -> Result<Self, String> {
         let mut next = self.clone();
-        let again = rung.and_then(|rung| next.ring(rung, now));
+        let again = outcome.and_then(|outcome| next.fire(outcome, now));
         let new = next.change(again, changes, now);
         // A later release may allow more.
         let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
@@ -144,12 +144,12 @@ impl Schedule {
     }
 
     /// Removes the first timer. Returns it if it will fire again.
-    fn ring(&mut self, rung: Rung, now: u64) -> Option<Timer> {
+    fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<Timer> {
         let mut timer = self.0.remove(0);
-        let stays = match rung {
-            Rung::Unread => true,
-            Rung::Unfinished => may_ring_again(&timer, now),
-            Rung::Handled | Rung::Condemned => false,
+        let stays = match outcome {
+            TimerOutcome::Unread => true,
+            TimerOutcome::Unfinished => may_retry(&timer, now),
+            TimerOutcome::Handled | TimerOutcome::Quarantined => false,
         };
         // `engine/timers.rs` sees only the first timer, and would never correct the others.
         self.0.iter_mut().for_each(|other| wait_anew(other, now));
@@ -162,7 +162,7 @@ impl Schedule {
             }
             return Some(timer);
         }
-        if rung == Rung::Condemned || timer.every == 0 {
+        if outcome == TimerOutcome::Quarantined || timer.every == 0 {
             return None;
         }
         timer.due = timer.time().saturating_add(timer.every);
@@ -221,9 +221,9 @@ impl Schedule {
 
 /// Whether there is time for a retry: before the ids of the handler's calls expire, and before the
 /// next round.
-fn may_ring_again(timer: &Timer, now: u64) -> bool {
+fn may_retry(timer: &Timer, now: u64) -> bool {
     let age = now.saturating_sub(timer.time());
-    age < RINGS_MS && (timer.every == 0 || age + PUT_OFF_MS < timer.every)
+    age < RETRY_WINDOW_MS && (timer.every == 0 || age + PUT_OFF_MS < timer.every)
 }
 
 /// Postpones a timer to `earliest` or later. Its handler sees the same time as before.

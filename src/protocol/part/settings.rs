@@ -24,7 +24,7 @@ pub struct Settings {
     /// How many actors the shard may hold, owned or copied, before it refuses new ones.
     pub servers_max: usize,
     /// The minimum retention time of a tombstone.
-    pub blank_ticks: u64,
+    pub tombstone_ticks: u64,
     /// The timeout of the shard's own calls.
     pub patience_ticks: u32,
     /// Whether the node writes its records to a disk.
@@ -45,7 +45,7 @@ impl Default for Settings {
             waiting_max: usize::MAX,
             bytes_max: usize::MAX,
             servers_max: usize::MAX,
-            blank_ticks: 0,
+            tombstone_ticks: 0,
             patience_ticks: u32::MAX,
             has_disk: false,
             swept_at_once: None,
@@ -61,7 +61,7 @@ impl Settings {
         let mut engine = Engine::new(me, view, self.backups, self.waiting_max, self.index)
             .with_bytes_max(self.bytes_max)
             .with_servers_max(self.servers_max)
-            .with_blanks_for(self.blank_ticks);
+            .with_tombstone_ticks(self.tombstone_ticks);
         if self.has_disk {
             engine = engine.with_disk();
         }

@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
 
 use super::super::engine::{Engine, Ran};
-use super::super::snapshot::is_blank;
+use super::super::snapshot::is_tombstone;
 use super::super::types::{Epoch, Key};
 use super::effect::Effect;
 
@@ -31,7 +31,7 @@ impl Stateless {
     /// Tracks the actor if it has no state after this outcome.
     pub(super) fn on_outcome(&mut self, key: &Key, ran: &Ran, engine: &Engine) {
         match ran.data() {
-            Some(data) if is_blank(data) => drop(self.keys.insert(key.clone())),
+            Some(data) if is_tombstone(data) => drop(self.keys.insert(key.clone())),
             // The actor's first call may have failed.
             None if *ran != Ran::Unknown => self.look_at(key, engine),
             Some(_) | None => {}
@@ -41,7 +41,9 @@ impl Stateless {
     /// Tracks the actor and returns its generation if this node owns it and it has no state.
     /// Otherwise stops tracking it.
     fn check(&mut self, key: &Key, engine: &Engine) -> Option<Epoch> {
-        let owned = engine.owned_state(key).filter(|(.., data)| is_blank(data));
+        let owned = engine
+            .owned_state(key)
+            .filter(|(.., data)| is_tombstone(data));
         match owned {
             Some(_) => self.keys.insert(key.clone()),
             None => self.keys.remove(key),
@@ -58,9 +60,9 @@ impl Stateless {
     /// offered again in round-robin order.
     pub(super) fn tick(&mut self, engine: &Engine, effects: &mut VecDeque<Effect>) {
         let from = self.next.take().map_or(Unbounded, Included);
-        let mut rest = self.keys.range((from, Unbounded)).cloned();
-        let keys: Vec<Key> = rest.by_ref().take(AT_A_TICK).collect();
-        self.next = rest.next();
+        let mut remaining = self.keys.range((from, Unbounded)).cloned();
+        let keys: Vec<Key> = remaining.by_ref().take(AT_A_TICK).collect();
+        self.next = remaining.next();
         for key in keys {
             if let Some(gen_) = self.check(&key, engine) {
                 effects.push_back(Effect::Stateless { key, gen_ });
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deleted_server_is_offered_for_rest_until_it_goes_or_has_a_state_again() {
+    fn a_deleted_actor_is_offered_for_passivation_until_it_goes_or_has_a_state_again() {
         for goes in [true, false] {
             let mut pair = Pair::new();
             assert_eq!(pair.tick(), []);
@@ -90,7 +92,7 @@ mod tests {
             assert_eq!(pair.tick(), offer);
             assert_eq!(pair.tick(), offer);
             match goes {
-                true => assert!(pair.rests()),
+                true => assert!(pair.passivates()),
                 false => drop(pair.change()),
             }
             assert_eq!(pair.tick(), []);

@@ -104,8 +104,8 @@ impl Pair {
     }
 
     /// Offers the actor for passivation, and returns whether it is passivated.
-    pub(super) fn rests(&mut self) -> bool {
-        self.step(Input::Rest {
+    pub(super) fn passivates(&mut self) -> bool {
+        self.step(Input::Passivate {
             key: self.key.clone(),
             gen_: GEN,
             words: None,
@@ -170,7 +170,7 @@ fn the_end_of_an_incarnation_ends_all_waits_and_leaves_nothing_behind() {
         answer: Answer::Unknown,
     };
     assert_eq!(
-        pair.step(Input::Dissolve { me, view }),
+        pair.step(Input::Reset { me, view }),
         [Effect::NotBackedUp { token: 7 }, unknown]
     );
     assert_eq!(pair.owner, new);
@@ -179,7 +179,7 @@ fn the_end_of_an_incarnation_ends_all_waits_and_leaves_nothing_behind() {
 #[test]
 fn a_shard_with_nothing_on_probation_passes_its_turn_on_once() {
     let mut pair = Pair::new();
-    assert_eq!(pair.step(Input::Calm(GEN)), [Effect::TurnOver(GEN)]);
+    assert_eq!(pair.step(Input::Synced(GEN)), [Effect::TurnOver(GEN)]);
     assert_eq!(pair.tick(), []);
 }
 
@@ -203,7 +203,7 @@ fn a_move_tells_the_watchers_to_ask_again() {
         let (key, to) = (pair.key.clone(), pair.keeper.me.clone());
         pair.call(requests::watch(&to.name), None);
         pair.step(Input::Move { key, gen_: GEN, to });
-        assert!(pair.rests());
+        assert!(pair.passivates());
         pair.settle();
         effects(&mut pair.keeper).contains(&Effect::Changed(pair.key))
     };

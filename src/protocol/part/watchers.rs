@@ -190,13 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn a_server_stays_awake_until_no_member_asks_any_more() {
-        assert!(watched_by(&["stranger@h"]).rests());
+    fn an_actor_stays_active_until_no_member_asks_any_more() {
+        assert!(watched_by(&["stranger@h"]).passivates());
         let mut pair = watched_by(&["b@h"]);
         for _ in 0..2 * PERIOD_TICKS {
-            assert!(!pair.rests());
+            assert!(!pair.passivates());
             pair.tick();
         }
-        assert!(pair.rests());
+        assert!(pair.passivates());
     }
 }

@@ -29,9 +29,9 @@ fn of_client(once: RequestId, id: Option<RequestId>) -> Ids {
     }
 }
 
-impl Ring {
+impl DedupWindow {
     fn record(&mut self, id: RequestId, span: u16, reply: &[u8]) {
-        self.remember(of_node(id, span), reply, RING_LEN);
+        self.remember(of_node(id, span), reply, DEDUP_WINDOW_LEN);
     }
 
     /// For how many nodes the latest evicted id is kept.
@@ -40,14 +40,14 @@ impl Ring {
     }
 }
 
-fn filled(count: usize) -> Ring {
-    let mut ring = Ring::default();
-    (0..count).for_each(|n| ring.record(id(n), 0, &reply(n)));
-    ring
+fn filled(count: usize) -> DedupWindow {
+    let mut dedup = DedupWindow::default();
+    (0..count).for_each(|n| dedup.record(id(n), 0, &reply(n)));
+    dedup
 }
 
-fn lookup<'a>(ring: &'a Ring, id: &RequestId) -> Option<&'a [u8]> {
-    match ring.judge(of_node(*id, 0), Planted::NONE) {
+fn lookup<'a>(dedup: &'a DedupWindow, id: &RequestId) -> Option<&'a [u8]> {
+    match dedup.judge(of_node(*id, 0), Planted::NONE) {
         Known::Replied(reply) => Some(reply),
         Known::New => None,
         Known::Forgotten => panic!("{id:?} is forgotten"),
@@ -55,105 +55,108 @@ fn lookup<'a>(ring: &'a Ring, id: &RequestId) -> Option<&'a [u8]> {
 }
 
 /// Looks up a late duplicate that is not marked as a retransmission.
-fn lookup_late(ring: &Ring, id: RequestId) -> Known<'_> {
-    ring.judge(of_node(id, 0), Planted::NONE)
+fn lookup_late(dedup: &DedupWindow, id: RequestId) -> Known<'_> {
+    dedup.judge(of_node(id, 0), Planted::NONE)
 }
 
-fn again(ring: &Ring, id: RequestId) -> Known<'_> {
-    judged_again(ring, of_node(id, 0))
+fn again(dedup: &DedupWindow, id: RequestId) -> Known<'_> {
+    judged_again(dedup, of_node(id, 0))
 }
 
-fn judged_again(ring: &Ring, ids: Ids) -> Known<'_> {
+fn judged_again(dedup: &DedupWindow, ids: Ids) -> Known<'_> {
     let again = true;
-    ring.judge(Ids { again, ..ids }, Planted::NONE)
+    dedup.judge(Ids { again, ..ids }, Planted::NONE)
 }
 
 #[test]
 fn a_remembered_request_gets_its_own_reply() {
-    let ring = filled(3);
-    assert_eq!(lookup(&ring, &id(1)), Some(&*reply(1)));
-    assert_eq!(lookup(&ring, &id(3)), None);
+    let dedup = filled(3);
+    assert_eq!(lookup(&dedup, &id(1)), Some(&*reply(1)));
+    assert_eq!(lookup(&dedup, &id(3)), None);
 }
 
 #[test]
-fn the_oldest_is_forgotten_when_the_ring_is_full() {
-    let mut ring = filled(RING_LEN);
-    assert_eq!(lookup(&ring, &id(0)), Some(&*reply(0)));
-    ring.record(id(RING_LEN), 0, &reply(RING_LEN));
-    assert_eq!(ring.len(), RING_LEN);
-    assert_eq!(again(&ring, id(0)), Known::Forgotten);
-    assert_eq!(lookup(&ring, &id(1)), Some(&*reply(1)));
-    assert_eq!(lookup(&ring, &id(RING_LEN)), Some(&*reply(RING_LEN)));
+fn the_oldest_is_evicted_when_the_window_is_full() {
+    let mut dedup = filled(DEDUP_WINDOW_LEN);
+    assert_eq!(lookup(&dedup, &id(0)), Some(&*reply(0)));
+    dedup.record(id(DEDUP_WINDOW_LEN), 0, &reply(DEDUP_WINDOW_LEN));
+    assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
+    assert_eq!(again(&dedup, id(0)), Known::Forgotten);
+    assert_eq!(lookup(&dedup, &id(1)), Some(&*reply(1)));
+    assert_eq!(
+        lookup(&dedup, &id(DEDUP_WINDOW_LEN)),
+        Some(&*reply(DEDUP_WINDOW_LEN))
+    );
 }
 
 #[test]
-fn an_overfull_ring_of_a_peer_shrinks_to_its_length() {
-    let mut overfull = filled(RING_LEN);
+fn an_overfull_window_of_a_peer_shrinks_to_its_length() {
+    let mut overfull = filled(DEDUP_WINDOW_LEN);
     overfull.entries.extend_from_within(..);
     let bytes = postcard::to_stdvec(&overfull).expect("it encodes");
-    let mut ring: Ring = postcard::from_bytes(&bytes).expect("it decodes");
-    ring.record(id(1_000), 0, &reply(1_000));
-    assert_eq!(ring.len(), RING_LEN);
+    let mut dedup: DedupWindow = postcard::from_bytes(&bytes).expect("it decodes");
+    dedup.record(id(1_000), 0, &reply(1_000));
+    assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
 }
 
 #[test]
 fn entries_are_listed_from_the_oldest_to_the_newest() {
-    let ring = filled(RING_LEN + 2);
-    let ids: Vec<RequestId> = ring.iter().map(|(id, _)| id).collect();
-    assert_eq!(ids, (2..RING_LEN + 2).map(id).collect::<Vec<_>>());
+    let dedup = filled(DEDUP_WINDOW_LEN + 2);
+    let ids: Vec<RequestId> = dedup.iter().map(|(id, _)| id).collect();
+    assert_eq!(ids, (2..DEDUP_WINDOW_LEN + 2).map(id).collect::<Vec<_>>());
 }
 
 #[test]
-fn an_empty_ring_costs_two_bytes() {
-    let bytes = postcard::to_stdvec(&Ring::default()).expect("it encodes");
+fn an_empty_window_costs_two_bytes() {
+    let bytes = postcard::to_stdvec(&DedupWindow::default()).expect("it encodes");
     assert_eq!(bytes.len(), 2);
-    assert!(Ring::default().is_empty());
+    assert!(DedupWindow::default().is_empty());
 }
 
 #[test]
 fn a_truncated_window_is_refused() {
-    let mut ring = filled(2);
-    ring.record(id(2), 0, &[7; 300]);
-    assert_eq!(lookup(&ring, &id(2)), Some(&[7; 300][..]));
-    for end in 1..ring.entries.len() {
-        let mut short = ring.clone();
+    let mut dedup = filled(2);
+    dedup.record(id(2), 0, &[7; 300]);
+    assert_eq!(lookup(&dedup, &id(2)), Some(&[7; 300][..]));
+    for end in 1..dedup.entries.len() {
+        let mut short = dedup.clone();
         short.entries.truncate(end);
         let bytes = postcard::to_stdvec(&short).expect("it encodes");
-        let read = postcard::from_bytes::<Ring>(&bytes);
+        let read = postcard::from_bytes::<DedupWindow>(&bytes);
         assert_eq!(read.is_ok(), [20, 40].contains(&end), "{end}");
     }
 }
 
 #[test]
-fn large_replies_are_forgotten_earlier_and_the_ring_says_so() {
-    let mut ring = Ring::default();
+fn large_replies_are_evicted_earlier_and_the_window_reports_it() {
+    let mut dedup = DedupWindow::default();
     let large = vec![7; SHORT_REPLY_MAX];
     for n in 0..4 {
-        ring.record(id(n), 0, &large);
+        dedup.record(id(n), 0, &large);
     }
-    assert_eq!(again(&ring, id(9)), Known::New);
-    ring.record(id(4), 0, &large);
-    assert_eq!(again(&ring, id(0)), Known::Forgotten);
-    assert_eq!(again(&ring, id(9)), Known::New);
-    assert_eq!(ring.len(), 4);
+    assert_eq!(again(&dedup, id(9)), Known::New);
+    dedup.record(id(4), 0, &large);
+    assert_eq!(again(&dedup, id(0)), Known::Forgotten);
+    assert_eq!(again(&dedup, id(9)), Known::New);
+    assert_eq!(dedup.len(), 4);
 }
 
 #[test]
 fn a_long_reply_pushes_out_no_short_one_and_only_the_latest_is_remembered() {
-    let mut ring = Ring::default();
-    ring.record(id(0), 0, b"short");
+    let mut dedup = DedupWindow::default();
+    dedup.record(id(0), 0, b"short");
     for n in 1..4 {
-        let long = vec![n as u8; 16 * RING_BYTES_MAX];
-        let weight = ring.weight_with(long.len());
-        ring.record(id(n), 0, &long);
-        let written = postcard::to_stdvec(&ring).expect("it encodes");
-        assert!(written.len() <= weight && weight < 17 * RING_BYTES_MAX);
-        assert_eq!(again(&ring, id(0)), Known::Replied(b"short"));
-        assert_eq!(again(&ring, id(n)), Known::Replied(&long));
+        let long = vec![n as u8; 16 * DEDUP_BYTES_MAX];
+        let weight = dedup.weight_with(long.len());
+        dedup.record(id(n), 0, &long);
+        let written = postcard::to_stdvec(&dedup).expect("it encodes");
+        assert!(written.len() <= weight && weight < 17 * DEDUP_BYTES_MAX);
+        assert_eq!(again(&dedup, id(0)), Known::Replied(b"short"));
+        assert_eq!(again(&dedup, id(n)), Known::Replied(&long));
     }
-    ring.record(id(4), 0, b"short");
-    assert_eq!(ring.len(), 3);
-    assert_eq!(again(&ring, id(2)), Known::Forgotten);
+    dedup.record(id(4), 0, b"short");
+    assert_eq!(dedup.len(), 3);
+    assert_eq!(again(&dedup, id(2)), Known::Forgotten);
 }
 
 #[test]
@@ -161,62 +164,62 @@ fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_cal
     let large = vec![7; SHORT_REPLY_MAX];
     let issue = |node: &str| Issuer::new(&NodeId::new(node, 1), 2).issue();
     for forwarded in [None, Some(issue("a@h"))] {
-        let mut ring = Ring::default();
-        ring.remember(of_client(id(0), forwarded), &[0, 5], RING_LEN);
-        ring.remember(of_client(id(1), None), &[1, 5], RING_LEN);
+        let mut dedup = DedupWindow::default();
+        dedup.remember(of_client(id(0), forwarded), &[0, 5], DEDUP_WINDOW_LEN);
+        dedup.remember(of_client(id(1), None), &[1, 5], DEDUP_WINDOW_LEN);
         for _ in 0..4 {
-            ring.record(issue("b@h"), 1, &large);
+            dedup.record(issue("b@h"), 1, &large);
         }
-        let written = postcard::to_stdvec(&ring).expect("it encodes");
-        assert_eq!(postcard::from_bytes(&written), Ok(ring.clone()));
+        let written = postcard::to_stdvec(&dedup).expect("it encodes");
+        assert_eq!(postcard::from_bytes(&written), Ok(dedup.clone()));
         // The retry comes from another node, which gives it another id.
         for (retried, has_failed) in [(0, Some(false)), (1, Some(true)), (2, None)] {
             let retry = of_client(id(retried), Some(issue("c@h")));
             let known = has_failed.map_or(Known::New, |_| Known::Forgotten);
-            assert_eq!(ring.judge(retry, Planted::NONE), known);
-            assert_eq!(ring.has_failed(retry), has_failed);
+            assert_eq!(dedup.judge(retry, Planted::NONE), known);
+            assert_eq!(dedup.has_failed(retry), has_failed);
         }
     }
 }
 
 #[test]
 fn a_first_try_that_comes_after_a_thousand_others_is_not_carried_out_again() {
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     for n in 0..1_000 {
-        ring.pass(1_000_000 + n as u64);
-        ring.remember(of_client(id(n), None), &reply(n), RING_LEN);
+        dedup.pass(1_000_000 + n as u64);
+        dedup.remember(of_client(id(n), None), &reply(n), DEDUP_WINDOW_LEN);
     }
     let mut woken = Issuer::new(&NodeId::new("a@h", 1), 2);
     for n in 0..1_000 {
         let late = of_client(id(n), Some(woken.issue()));
-        assert_ne!(ring.judge(late, Planted::NONE), Known::New, "{n}");
+        assert_ne!(dedup.judge(late, Planted::NONE), Known::New, "{n}");
     }
-    assert_eq!(ring.len(), RING_LEN);
+    assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
 }
 
 #[test]
 fn requests_without_a_clients_id_push_out_none() {
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
     let first = of_client(id(1), None);
-    ring.remember(first, b"first", RING_LEN);
-    (0..3 * RING_LEN).for_each(|_| ring.record(issuer.issue(), 0, b""));
-    assert_eq!(ring.judge(first, Planted::NONE), Known::Replied(b"first"));
-    assert_eq!(ring.len(), RING_LEN + 1);
-    assert!(!ring.is_aging(), "no id here can expire");
+    dedup.remember(first, b"first", DEDUP_WINDOW_LEN);
+    (0..3 * DEDUP_WINDOW_LEN).for_each(|_| dedup.record(issuer.issue(), 0, b""));
+    assert_eq!(dedup.judge(first, Planted::NONE), Known::Replied(b"first"));
+    assert_eq!(dedup.len(), DEDUP_WINDOW_LEN + 1);
+    assert!(!dedup.is_aging(), "no id here can expire");
 }
 
 /// The view changes while requests are in flight, and their nodes retransmit them.
 #[test]
 fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     let [mut a, mut b] = ["a@h", "b@h"].map(|name| Issuer::new(&NodeId::new(name, 1), 2));
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     let heard = a.issue();
-    ring.record(heard, 1, b"heard");
+    dedup.record(heard, 1, b"heard");
     a.close(heard);
-    for n in 0..3 * RING_LEN {
+    for n in 0..3 * DEDUP_WINDOW_LEN {
         let of_b = (n % 2 == 0).then(|| b.issue());
-        ring.remember(of_client(id(n), of_b), &reply(n), RING_LEN);
+        dedup.remember(of_client(id(n), of_b), &reply(n), DEDUP_WINDOW_LEN);
     }
     let (of_a, of_b) = (a.issue(), b.issue());
     for never_ran in [
@@ -224,16 +227,16 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
         of_node(of_b, 1),
         of_client(id(1_000), Some(of_a)),
     ] {
-        assert_eq!(judged_again(&ring, never_ran), Known::New);
+        assert_eq!(judged_again(&dedup, never_ran), Known::New);
     }
     // These requests were executed, so they are not executed twice.
-    assert_eq!(lookup_late(&ring, heard), Known::Replied(b"heard"));
-    let first_of_b = RequestId(of_b.0 - 3 * RING_LEN as u128 / 2);
+    assert_eq!(lookup_late(&dedup, heard), Known::Replied(b"heard"));
+    let first_of_b = RequestId(of_b.0 - 3 * DEDUP_WINDOW_LEN as u128 / 2);
     let ran = of_client(id(0), Some(first_of_b));
-    assert_eq!(judged_again(&ring, ran), Known::Forgotten);
+    assert_eq!(judged_again(&dedup, ran), Known::Forgotten);
     // The node that sends this request handled it before, and so gave it no id.
     assert_eq!(
-        judged_again(&ring, of_client(id(0), None)),
+        judged_again(&dedup, of_client(id(0), None)),
         Known::Forgotten
     );
 }
@@ -242,85 +245,85 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
 fn a_later_incarnation_of_a_node_continues_with_later_ids() {
     let [mut before, mut after] =
         [1, 2].map(|incarnation| Issuer::new(&NodeId::new("a@h", incarnation), 2));
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     // More ids than there are microseconds between the two incarnations, as after a clock was set
     // back.
     for _ in 0..10_000 {
-        ring.record(before.issue(), 0, b"before");
+        dedup.record(before.issue(), 0, b"before");
     }
-    assert_eq!(again(&ring, after.issue()), Known::New);
-    assert_eq!(ring.nodes(), 1);
+    assert_eq!(again(&dedup, after.issue()), Known::New);
+    assert_eq!(dedup.nodes(), 1);
 }
 
 #[test]
 fn the_latest_forgotten_ids_of_a_bounded_number_of_nodes_are_kept() {
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     let nodes = 0..=FORGOTTEN_MAX;
     let mut ids = nodes.map(|n| Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue());
     let first = ids.next().expect("there are many");
-    ring.remember(of_node(first, 1), b"", 1);
+    dedup.remember(of_node(first, 1), b"", 1);
     let last = ids
-        .inspect(|id| ring.remember(of_node(*id, 1), b"", 1))
+        .inspect(|id| dedup.remember(of_node(*id, 1), b"", 1))
         .last();
-    assert_eq!(ring.nodes(), FORGOTTEN_MAX);
-    assert_eq!(again(&ring, first), Known::Forgotten);
+    assert_eq!(dedup.nodes(), FORGOTTEN_MAX);
+    assert_eq!(again(&dedup, first), Known::Forgotten);
     assert_eq!(
-        again(&ring, last.expect("there are many")),
+        again(&dedup, last.expect("there are many")),
         Known::Replied(b"")
     );
     let stranger = Issuer::new(&NodeId::new("x@h", 1), 2).issue();
-    assert_eq!(again(&ring, stranger), Known::Forgotten, "nobody can tell");
+    assert_eq!(again(&dedup, stranger), Known::Forgotten, "nobody can tell");
 }
 
 /// An issuer with three open ids, and a dedup window that has their replies.
-fn three() -> (Issuer, [RequestId; 3], Ring) {
+fn three() -> (Issuer, [RequestId; 3], DedupWindow) {
     let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     let ids = [0, 1, 2].map(|n| {
         let id = issuer.issue();
-        ring.record(id, issuer.span(id, Planted::NONE), &reply(n));
+        dedup.record(id, issuer.span(id, Planted::NONE), &reply(n));
         id
     });
-    (issuer, ids, ring)
+    (issuer, ids, dedup)
 }
 
 #[test]
 fn what_was_heard_is_forgotten_and_never_carried_out_again() {
-    let (mut issuer, [first, second, third], mut ring) = three();
-    assert_eq!(ring.len(), 3);
+    let (mut issuer, [first, second, third], mut dedup) = three();
+    assert_eq!(dedup.len(), 3);
     issuer.close(first);
     issuer.close(third);
     let fourth = issuer.issue();
     let span = issuer.span(fourth, Planted::NONE);
     assert_eq!(span, 3, "the second is open");
-    ring.record(fourth, span, &reply(3));
-    assert_eq!(again(&ring, first), Known::Forgotten);
+    dedup.record(fourth, span, &reply(3));
+    assert_eq!(again(&dedup, first), Known::Forgotten);
     for (n, id) in [(1, second), (2, third), (3, fourth)] {
-        assert_eq!(again(&ring, id), Known::Replied(&reply(n)));
+        assert_eq!(again(&dedup, id), Known::Replied(&reply(n)));
     }
     let fifth = issuer.issue();
-    assert_eq!(again(&ring, fifth), Known::New, "no reply was lost");
-    assert_eq!(lookup_late(&ring, first), Known::Forgotten);
+    assert_eq!(again(&dedup, fifth), Known::New, "no reply was lost");
+    assert_eq!(lookup_late(&dedup, first), Known::Forgotten);
 }
 
 #[test]
 fn what_one_has_heard_says_nothing_of_what_others_ask() {
-    let (mut issuer, ids, mut ring) = three();
+    let (mut issuer, ids, mut dedup) = three();
     let mut other = Issuer::new(&NodeId::new("b@h", 1), 2);
     let same_node = Issuer::new(&NodeId::new("a@h", 1), 3).issue();
     let (theirs, clients) = (other.issue(), of_client(id(7), None));
     for id in [theirs, same_node] {
-        ring.record(id, 0, b"other");
+        dedup.record(id, 0, b"other");
     }
-    ring.remember(clients, b"other", RING_LEN);
+    dedup.remember(clients, b"other", DEDUP_WINDOW_LEN);
     ids.into_iter().for_each(|id| issuer.close(id));
     let latest = issuer.issue();
-    ring.record(latest, issuer.span(latest, Planted::NONE), b"latest");
-    assert_eq!(ring.len(), 4);
+    dedup.record(latest, issuer.span(latest, Planted::NONE), b"latest");
+    assert_eq!(dedup.len(), 4);
     for ids in [of_node(theirs, 0), of_node(same_node, 0), clients] {
-        assert_eq!(ring.judge(ids, Planted::NONE), Known::Replied(b"other"));
+        assert_eq!(dedup.judge(ids, Planted::NONE), Known::Replied(b"other"));
     }
-    assert_eq!(again(&ring, other.issue()), Known::New);
+    assert_eq!(again(&dedup, other.issue()), Known::New);
     assert_eq!(issuer.span(theirs, Planted::NONE), 0);
     issuer.close(theirs);
     assert_eq!(issuer.open().collect::<Vec<_>>(), [latest]);
@@ -328,42 +331,42 @@ fn what_one_has_heard_says_nothing_of_what_others_ask() {
 
 #[test]
 fn an_id_that_is_open_for_very_long_says_nothing_rather_than_something_wrong() {
-    let (mut issuer, [first, ..], mut ring) = three();
+    let (mut issuer, [first, ..], mut dedup) = three();
     let last = (0..usize::from(u16::MAX)).map(|_| issuer.issue()).last();
     let last = last.expect("many");
     assert_eq!(issuer.span(last, Planted::NONE), 0);
-    ring.record(last, 0, b"late");
-    assert_eq!(lookup(&ring, &first), Some(&*reply(0)));
+    dedup.record(last, 0, b"late");
+    assert_eq!(lookup(&dedup, &first), Some(&*reply(0)));
 }
 
 #[test]
 fn a_span_that_a_peer_makes_up_forgets_at_most_replies() {
-    let (_, [first, ..], mut ring) = three();
+    let (_, [first, ..], mut dedup) = three();
     for span in [1, u16::MAX] {
-        ring.record(RequestId(u128::MAX), span, b"made up");
-        ring.record(RequestId(first.0 - 1), span, b"made up");
+        dedup.record(RequestId(u128::MAX), span, b"made up");
+        dedup.record(RequestId(first.0 - 1), span, b"made up");
     }
-    assert!(ring.len() <= RING_LEN);
+    assert!(dedup.len() <= DEDUP_WINDOW_LEN);
 }
 
 #[test]
 fn a_reply_of_any_length_is_read_back() {
     for length in [254, 255, 256] {
-        let mut ring = Ring::default();
+        let mut dedup = DedupWindow::default();
         let long = vec![7; length];
-        ring.record(id(0), 0, &long);
-        ring.record(id(1), 0, b"next");
-        assert_eq!(lookup(&ring, &id(0)), Some(&*long));
-        assert_eq!(lookup(&ring, &id(1)), Some(&b"next"[..]));
+        dedup.record(id(0), 0, &long);
+        dedup.record(id(1), 0, b"next");
+        assert_eq!(lookup(&dedup, &id(0)), Some(&*long));
+        assert_eq!(lookup(&dedup, &id(1)), Some(&b"next"[..]));
     }
 }
 
 #[test]
 fn no_more_forgotten_ids_are_kept_than_there_may_be() {
-    let mut ring = Ring::default();
+    let mut dedup = DedupWindow::default();
     for n in 0..FORGOTTEN_MAX + 2 {
         let issued = Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue();
-        ring.remember(of_node(issued, 1), b"", 1);
+        dedup.remember(of_node(issued, 1), b"", 1);
     }
-    assert_eq!(ring.nodes(), FORGOTTEN_MAX);
+    assert_eq!(dedup.nodes(), FORGOTTEN_MAX);
 }

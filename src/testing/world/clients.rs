@@ -118,7 +118,7 @@ pub(super) fn outcome_of(answer: Answer) -> Result<Blob, CallError> {
         Answer::Leaving => CallError::Leaving,
         Answer::NotHosted => CallError::NotHosted,
         Answer::NotServing => CallError::Suspended(Vec::new()),
-        Answer::Unknown | Answer::Elsewhere(_) | Answer::Condemned(_) => CallError::Lost,
+        Answer::Unknown | Answer::Elsewhere(_) | Answer::Quarantined(_) => CallError::Lost,
     })
 }
 

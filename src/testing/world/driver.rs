@@ -30,7 +30,7 @@ use super::timers::Timers;
 pub(super) enum Stop {
     /// Two nodes were lost with one request, so the cluster quarantines it as a poison message.
     /// What follows is not the application's fault.
-    Condemned,
+    Quarantined,
     /// The handler of this actor needs a runtime.
     Waits(Key),
     /// The type of this actor is not registered.
@@ -43,7 +43,7 @@ enum Event {
     /// An actor checks its queue.
     Serve(Place),
     Restart(Place, Epoch),
-    Rest(Place, Epoch),
+    Passivate(Place, Epoch),
     Cast(NodeId, Cast),
     Answer(u64, Result<Blob, CallError>),
     AskVersion(Key),
@@ -279,7 +279,7 @@ impl Driver {
         }
         if let Some(fault) = self.faults.at(Moment::Handled) {
             // The fault strikes before the backup, before the reply, or after both.
-            let latest_ms = if fault == Fault::Rest {
+            let latest_ms = if fault == Fault::Passivate {
                 200
             } else {
                 *self.port.pick(&[1, 8, 40])
@@ -302,7 +302,7 @@ impl Driver {
                 }
             }
             Event::Restart((node, key), gen_) => self.step(&node, Input::Restart { key, gen_ }),
-            Event::Rest(place, gen_) => self.rest(&place, gen_),
+            Event::Passivate(place, gen_) => self.passivate(&place, gen_),
             Event::Cast(node, Cast { key, request }) => {
                 self.ask(Open::plain(node, key, Client::Cast), request)
             }
@@ -315,8 +315,8 @@ impl Driver {
 
     fn ask(&mut self, open: Open, request: Request) {
         let (node, key) = (open.node.clone(), open.key.clone());
-        let is_ring = requests::time_of(request.call()).is_some();
-        let is_cast = matches!(open.client, Client::Cast | Client::CastOfTest) && !is_ring;
+        let is_timer = requests::time_of(request.call()).is_some();
+        let is_cast = matches!(open.client, Client::Cast | Client::CastOfTest) && !is_timer;
         if self.servers.types.name_of(&key).is_none() {
             self.stop = Some(Stop::NotRegistered(key));
         } else if is_cast && self.faults.at(Moment::Cast).is_some() {
@@ -419,15 +419,17 @@ impl Driver {
                 data,
             } => self.servers.start((node, key), gen_, data, ver),
             Effect::Run { key, request, .. } => {
-                if request.condemned().is_some() {
-                    self.stop = Some(Stop::Condemned);
+                if request.quarantined().is_some() {
+                    self.stop = Some(Stop::Quarantined);
                 }
                 let place = (node, key);
                 self.servers.queue(&place, request);
                 self.events.add(self.port.later(1..5), Event::Serve(place));
             }
             Effect::Stop { key, .. } => self.servers.stop(&(node, key)),
-            Effect::Stateless { key, gen_ } => self.schedule_now(Event::Rest((node, key), gen_)),
+            Effect::Stateless { key, gen_ } => {
+                self.schedule_now(Event::Passivate((node, key), gen_))
+            }
             Effect::Answer { token, answer } => {
                 self.schedule_now(Event::Answer(token, outcome_of(answer)))
             }

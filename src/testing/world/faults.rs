@@ -39,7 +39,7 @@ pub(super) enum Fault {
     /// The actor is killed, and restarts.
     KillServer,
     /// The actor is passivated.
-    Rest,
+    Passivate,
     /// The actor's node is lost.
     LoseNode,
     /// The actor's node is partitioned from all others.
@@ -80,7 +80,7 @@ impl Faults {
 
     /// What goes wrong at this moment, if anything.
     pub(super) fn at(&mut self, moment: Moment) -> Option<Fault> {
-        use Fault::{Drop, KillServer, LoseAnyNode, LoseNode, Partition, Rest};
+        use Fault::{Drop, KillServer, LoseAnyNode, LoseNode, Partition, Passivate};
         if !self.are_on || self.port.random_in(0..100) >= self.percent {
             return None;
         }
@@ -97,7 +97,7 @@ impl Faults {
             Moment::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Partition],
             Moment::Handled => &[
                 KillServer,
-                Rest,
+                Passivate,
                 LoseNode,
                 Partition,
                 Partition,

@@ -72,7 +72,7 @@ impl Nodes {
         };
         let settings = Settings {
             waiting_max: WAITING_MAX,
-            blank_ticks: REMEMBERED_MS / TICK_MS,
+            tombstone_ticks: REMEMBERED_MS / TICK_MS,
             patience_ticks: (PATIENCE_MS / TICK_MS) as u32,
             planted,
             ..Settings::default()
@@ -107,7 +107,10 @@ impl Nodes {
     pub(super) fn are_whole(&self) -> bool {
         self.away.is_none()
             && self.have_all_copies()
-            && !self.shards.values().any(|it| it.engine().has_suspects())
+            && !self
+                .shards
+                .values()
+                .any(|it| it.engine().has_requests_on_probation())
     }
 
     /// Whether a tick would do nothing but fire timers.
@@ -285,7 +288,7 @@ impl Nodes {
         for effect in effects {
             match effect {
                 // A simulated node has only this shard.
-                Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Calm(epoch)),
+                Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Synced(epoch)),
                 effect => self
                     .notices
                     .push_back((id.clone(), NodeNotice::Effect(effect))),
@@ -306,7 +309,7 @@ impl Nodes {
                 .add(*last_ms, (to, Event::Frame { from, bytes }));
         }
         if shard.next_deadline() == Deadline::Now {
-            inputs.push(Input::Heal);
+            inputs.push(Input::Repair);
         }
         inputs.into_iter().for_each(|input| self.soon(id, input));
     }

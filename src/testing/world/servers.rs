@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use crate::actors::instance::Instance;
 use crate::actors::memory::Memory;
 use crate::actors::part::ThisNode;
-use crate::actors::server::{AwakeServer, Hosting, Served};
+use crate::actors::server::{ActiveServer, Hosting, Served};
 use crate::call::{self, Calls, Question};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
@@ -41,7 +41,7 @@ impl Types {
     ) -> bool {
         let new_host = move || -> Host {
             let hosting = hosting();
-            Box::new(move |data, ver| Box::new(AwakeServer::new(Arc::clone(&hosting), data, ver)))
+            Box::new(move |data, ver| Box::new(ActiveServer::new(Arc::clone(&hosting), data, ver)))
         };
         self.0
             .insert(Kind::of(G::NAME), (G::NAME, Rc::new(new_host)))
@@ -53,7 +53,7 @@ impl Types {
     }
 }
 
-/// An [`AwakeServer`] of any type.
+/// An [`ActiveServer`] of any type.
 trait AnyServer {
     fn handle<'a>(
         &'a mut self,
@@ -65,7 +65,7 @@ trait AnyServer {
     fn words(&self, node: &ThisNode) -> Option<LastWords>;
 }
 
-impl<G: GenServer> AnyServer for AwakeServer<G> {
+impl<G: GenServer> AnyServer for ActiveServer<G> {
     fn handle<'a>(
         &'a mut self,
         instance: &'a Instance,

@@ -150,9 +150,9 @@ impl Story {
         let Ok(mut backup) = Backup::read(backup, 0) else {
             return;
         };
-        let rings = backup.due_timer(request).map(|timer| timer.name.clone());
+        let firing = backup.due_timer(request).map(|timer| timer.name.clone());
         self.timers
-            .insert(place.clone(), (backup.timers().to_vec(), rings));
+            .insert(place.clone(), (backup.timers().to_vec(), firing));
         let (what, identity) = match (Operation::read(request.call()), asked(request)) {
             (Some(Operation::Timer), _) => {
                 let Some(timer) = backup.due_timer(request) else {
@@ -189,11 +189,11 @@ impl Story {
             self.mark(format!("{} fails: {}", self.name(key), shown(outcome)));
         }
         let after = backup.and_then(|backup| Backup::read(backup, 0).ok());
-        let (Some((before, rings)), Some(after)) = (self.timers.remove(place), after) else {
+        let (Some((before, firing)), Some(after)) = (self.timers.remove(place), after) else {
             return;
         };
         for new in after.timers() {
-            let is_next_round = Some(&new.name) == rings.as_ref() && new.every > 0;
+            let is_next_round = Some(&new.name) == firing.as_ref() && new.every > 0;
             if !is_next_round
                 && !before
                     .iter()
@@ -205,7 +205,7 @@ impl Story {
         }
         for old in before
             .iter()
-            .filter(|old| Some(&old.name) != rings.as_ref())
+            .filter(|old| Some(&old.name) != firing.as_ref())
         {
             if after.timers().iter().all(|new| new.name != old.name) {
                 self.tell(format!("{} ends {}", self.name(key), its(old)));

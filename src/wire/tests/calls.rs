@@ -18,8 +18,8 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
         number: 7,
         refuses: true,
     };
-    let mut condemned = call::without_id(b"\x01");
-    condemned.payload = Blob::from(b"\xff\x03a@h\x00\x01");
+    let mut quarantined = call::without_id(b"\x01");
+    quarantined.payload = Blob::from(b"\xff\x03a@h\x00\x01");
     let samples = [
         ("a call", call::without_id(b"\x01")),
         (
@@ -30,7 +30,7 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
         ("the call of a timer", requests::timer(1_700_000_000_000, 0)),
         ("say which version", requests::watch(&node)),
         ("for whom do you wait", question.request()),
-        ("a call of which nodes died", condemned),
+        ("a call of which nodes died", quarantined),
         (
             "a call with its time",
             Request {
@@ -56,7 +56,7 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
     for (name, request) in &samples[..5] {
         assert!(call::Operation::read(request.call()).is_some(), "{name}");
     }
-    assert_eq!(samples[6].1.condemned(), Some(("a@h", &b"\x00\x01"[..])));
+    assert_eq!(samples[6].1.quarantined(), Some(("a@h", &b"\x00\x01"[..])));
     assert_eq!(Question::read(&samples[5].1), Some(question));
     check_growing("calls", &samples);
 }

@@ -15,7 +15,7 @@ use crate::protocol::engine::{Answer, Request};
 use crate::protocol::growing::{Later, is_default};
 use crate::protocol::members::{ClusterConfig, Hello, Role};
 use crate::protocol::part::{Arrived, Leased, OpenLinks, Settings, Shard};
-use crate::protocol::ring::Ring;
+use crate::protocol::ring::DedupWindow;
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
 use crate::protocol::types::{
@@ -292,7 +292,7 @@ enum NewAnswer {
     _Full,
     _NotHosted,
     _Elsewhere,
-    _Condemned,
+    _Quarantined,
     _Unavailable,
     DiskFull(u64),
 }
@@ -353,7 +353,7 @@ fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct OneTimer {
     content: Content<Blob>,
-    ring: Ring,
+    dedup: DedupWindow,
     #[serde(default)]
     later: Later,
 }

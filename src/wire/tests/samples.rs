@@ -137,7 +137,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             "Claim",
             Msg::Claim {
                 key: key("a"),
-                rests: 3,
+                passivations: 3,
             },
         ),
         (
@@ -154,7 +154,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 gen_,
                 ver,
                 data: data.clone(),
-                rests: 3,
+                passivations: 3,
             },
         ),
         (
@@ -225,7 +225,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
         ("Reply: elsewhere", reply(Answer::Elsewhere(id("a@h")))),
         (
             "Reply: condemned",
-            reply(Answer::Condemned(Box::new((key("a"), request())))),
+            reply(Answer::Quarantined(Box::new((key("a"), request())))),
         ),
         (
             "Locate",

@@ -5,28 +5,28 @@ use super::recorded::check_growing;
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
 use crate::protocol::outage::{Absent, Outage};
-use crate::protocol::ring::{Ids, RING_LEN, Ring};
+use crate::protocol::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
 use crate::protocol::snapshot::{Content, Snapshot, Timer};
 use crate::protocol::types::{Epoch, RequestId, StoreId};
 
 #[test]
 fn the_backups_of_servers_are_read_and_written_as_recorded() {
-    let mut ring = Ring::default();
-    for n in 0..2 * RING_LEN as u128 {
+    let mut dedup = DedupWindow::default();
+    for n in 0..2 * DEDUP_WINDOW_LEN as u128 {
         let ids = Ids {
             once: (n % 2 == 0).then_some(RequestId(n << 64)),
             id: (n % 3 == 0).then_some(RequestId(n)),
             ..Ids::default()
         };
-        ring.remember(ids, &[n as u8], 3);
+        dedup.remember(ids, &[n as u8], 3);
     }
-    ring.pass(1_700_000_000_000);
-    let backup = |content, ring: &Ring| Snapshot {
+    dedup.pass(1_700_000_000_000);
+    let backup = |content, dedup: &DedupWindow| Snapshot {
         content,
-        ring: ring.clone(),
+        dedup: dedup.clone(),
         ..Snapshot::default()
     };
-    let (state, none) = (Blob::from(b"state"), Ring::default());
+    let (state, none) = (Blob::from(b"state"), DedupWindow::default());
     let timer = Timer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
     let named = Snapshot {
         named: vec![Timer {
@@ -36,7 +36,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
             first_since: 1_700_000_002_000,
             ..timer.clone()
         }],
-        ..backup(Content::State(state.clone()), &ring)
+        ..backup(Content::State(state.clone()), &dedup)
     };
     let samples = [
         ("deleted", backup(Content::Nothing, &none)),
@@ -47,7 +47,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         ),
         (
             "a state and what clients asked",
-            backup(Content::State(state), &ring),
+            backup(Content::State(state), &dedup),
         ),
         ("a timer with a name", named),
     ];

@@ -59,7 +59,7 @@ impl Stage {
 
     /// Starts these nodes, and waits until they serve and have acknowledged some requests.
     pub(super) fn with(names: &[&'static str], options: impl Fn(Spec) -> Spec + 'static) -> Self {
-        let cluster = Arc::new(Cluster::empty(Sandbox::calm()));
+        let cluster = Arc::new(Cluster::empty(Sandbox::lenient()));
         let (ledger, is_over) = (Arc::default(), Arc::default());
         let shared = (
             Arc::clone(&cluster),

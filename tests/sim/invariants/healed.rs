@@ -6,13 +6,13 @@ use super::{OpId, Verdict};
 /// I4 and I5 of `statekeeper::protocol`: after a quiet period, every key is served from every
 /// active node, by the same actor, and has all its copies.
 #[derive(Debug)]
-pub struct Healed {
+pub struct Repaired {
     /// The pairs of key and process that are still to be read.
     pub missing: Vec<(usize, u64)>,
     logs: BTreeMap<usize, Vec<OpId>>,
 }
 
-impl Healed {
+impl Repaired {
     pub fn new(keys: usize, processes: &[u64]) -> Self {
         let of_key = |key| processes.iter().map(move |process| (key, *process));
         Self {

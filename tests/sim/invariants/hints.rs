@@ -9,8 +9,8 @@ use super::{OpId, Verdict};
 const AFTERMATH_MS: u64 = 2_000;
 
 /// Whether the cluster must answer a call made at that time.
-pub fn is_owed(asked_at: u64, calm_since: Option<u64>) -> bool {
-    calm_since.is_some_and(|since| asked_at >= since + AFTERMATH_MS)
+pub fn is_owed(asked_at: u64, quiescent_since: Option<u64>) -> bool {
+    quiescent_since.is_some_and(|since| asked_at >= since + AFTERMATH_MS)
 }
 
 /// A client times out, although the actors are fast.
@@ -18,9 +18,9 @@ pub fn gives_up(
     op: OpId,
     hint: Option<&NodeId>,
     asked_at: u64,
-    calm_since: Option<u64>,
+    quiescent_since: Option<u64>,
 ) -> Verdict {
-    if is_owed(asked_at, calm_since) {
+    if is_owed(asked_at, quiescent_since) {
         let hint = hint.map_or("nobody".to_owned(), NodeId::to_string);
         return Err(format!(
             "hints: a quiescent cluster does not answer operation {op} of {asked_at}, whose hint names {hint}"

@@ -32,7 +32,7 @@ use statekeeper::protocol::view::View;
 use super::calls::{Call, Counted, OpId, StateReport, key};
 
 pub use apart::Copies;
-pub use healed::Healed;
+pub use healed::Repaired;
 pub use on_disk::Seen;
 use one_view::OneView;
 pub use possible_loss::PossibleLoss;
@@ -196,13 +196,13 @@ impl Invariants {
     }
 
     /// A timer's call has appended itself to this log.
-    pub fn timer_rings(&mut self, due_ms: u64, now_ms: u64, log: &[OpId]) {
-        self.judge(timers::rings(due_ms, now_ms, log));
+    pub fn timer_fires(&mut self, due_ms: u64, now_ms: u64, log: &[OpId]) {
+        self.judge(timers::fires(due_ms, now_ms, log));
     }
 
     /// The cluster has been quiescent `since` that time.
-    pub fn is_calm(&mut self, since: u64, now: u64) {
-        self.judge(self.watchers.is_calm(since, now));
+    pub fn is_quiescent(&mut self, since: u64, now: u64) {
+        self.judge(self.watchers.is_quiescent(since, now));
     }
 
     /// A node of that view has a lease, or answers as if it had one.
@@ -220,9 +220,9 @@ impl Invariants {
     }
 
     /// A node passivates the actor of a key.
-    pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
-        self.one_owner.rests(view, key, node);
-        self.one_acker.rests(view, key, node);
+    pub fn passivates(&mut self, view: &View, key: &Key, node: &NodeId) {
+        self.one_owner.passivates(view, key, node);
+        self.one_acker.passivates(view, key, node);
     }
 
     /// A node installs a view. `leased` are the nodes that have a lease at that time.

@@ -26,7 +26,7 @@ impl OneAcker {
     }
 
     /// The owner passivates the actor, so it acknowledges no further writes.
-    pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
+    pub fn passivates(&mut self, view: &View, key: &Key, node: &NodeId) {
         let at = (view.cluster, view.epoch, key.clone());
         if self.ackers.get(&at) == Some(node) {
             self.ackers.remove(&at);

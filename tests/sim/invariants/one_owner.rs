@@ -32,7 +32,7 @@ impl OneOwner {
     }
 
     /// The owner passivates the actor.
-    pub fn rests(&mut self, view: &View, key: &Key, node: &NodeId) {
+    pub fn passivates(&mut self, view: &View, key: &Key, node: &NodeId) {
         let at = (view.cluster, view.epoch, key.clone());
         if self.owners.get(&at) == Some(node) {
             self.owners.remove(&at);

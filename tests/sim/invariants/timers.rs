@@ -12,7 +12,7 @@ use super::{OpId, Verdict};
 pub struct Timers(BTreeSet<OpId>);
 
 impl Timers {
-    pub fn condemned(&mut self, op: OpId) {
+    pub fn quarantined(&mut self, op: OpId) {
         self.0.insert(op);
     }
 
@@ -28,13 +28,13 @@ impl Timers {
 }
 
 /// A timer's call has appended itself to this log.
-pub fn rings(due_ms: u64, now_ms: u64, log: &[OpId]) -> Verdict {
-    let (ring, before) = log.split_last().expect("the call is in the log");
-    if before.contains(ring) {
-        return Err(format!("timers: {ring} has fired twice: {log:?}"));
+pub fn fires(due_ms: u64, now_ms: u64, log: &[OpId]) -> Verdict {
+    let (op, before) = log.split_last().expect("the call is in the log");
+    if before.contains(op) {
+        return Err(format!("timers: {op} has fired twice: {log:?}"));
     }
     if now_ms < due_ms {
-        return Err(format!("timers: {ring} fires {} ms early", due_ms - now_ms));
+        return Err(format!("timers: {op} fires {} ms early", due_ms - now_ms));
     }
     Ok(())
 }

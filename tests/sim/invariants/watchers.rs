@@ -57,7 +57,7 @@ impl Watchers {
     }
 
     /// The cluster has been quiescent `since` that time.
-    pub fn is_calm(&self, since: u64, now: u64) -> Verdict {
+    pub fn is_quiescent(&self, since: u64, now: u64) -> Verdict {
         for (
             process,
             Watch {

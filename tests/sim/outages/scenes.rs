@@ -88,7 +88,7 @@ fn five_nodes() -> Result<Run, String> {
     let mut cluster = Cluster::new(1, Planted::NONE, false);
     let plan = &mut cluster.plan;
     (plan.nodes, plan.backups, plan.shares_machines) = (5, 1, false);
-    (plan.weather, plan.on_possible_loss) = (Weather::CALM, OnPossibleLoss::Continue);
+    (plan.weather, plan.on_possible_loss) = (Weather::RELIABLE, OnPossibleLoss::Continue);
     let mut run = Run::new(cluster, KEYS);
     run.form()?;
     run.pass(3_000)?;

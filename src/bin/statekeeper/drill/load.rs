@@ -17,7 +17,7 @@ pub(super) const PLAYERS: usize = 12;
 /// The pause between two rewards of a player.
 const PAUSE: Duration = Duration::from_millis(2);
 /// How long the load runs before the kill, and after all copies are back.
-const CALM: Duration = Duration::from_millis(300);
+const STEADY_PERIOD: Duration = Duration::from_millis(300);
 /// How long a reward is retried.
 const RETRIES: Duration = Duration::from_secs(60);
 
@@ -82,7 +82,7 @@ impl Load {
         let client =
             |name: &String| tokio::spawn(client(node.clone(), name.clone(), is_over.subscribe()));
         let clients = names.iter().map(client).collect();
-        sleep(CALM).await;
+        sleep(STEADY_PERIOD).await;
         Ok(Self {
             node: node.clone(),
             names,
@@ -94,7 +94,7 @@ impl Load {
 
     /// Stops the load, and deletes its players.
     pub(super) async fn end(self) -> Result<Counts, String> {
-        sleep(CALM).await;
+        sleep(STEADY_PERIOD).await;
         self.is_over.send_replace(true);
         let ended = try_join_all(self.clients).await;
         delete(&self.node, &self.names).await;

@@ -13,7 +13,7 @@ pub(super) const STANDARD: &str = "-";
 pub(super) fn path(name: &str) -> PathBuf {
     let path = PathBuf::from(name);
     match (path.strip_prefix("~"), std::env::home_dir()) {
-        (Ok(rest), Some(home)) => home.join(rest),
+        (Ok(relative), Some(home)) => home.join(relative),
         _ => path,
     }
 }

@@ -78,7 +78,7 @@ fn a_request_that_was_sent_once_may_be_called_overloaded() {
 fn a_shard_that_ends_tells_which_requests_may_have_been_carried_out() {
     let mut shard = Fixture::owner_of_an_unacked_version();
     shard.ask(2, request(2));
-    let mut tokens = shard.engine.dissolve();
+    let mut tokens = shard.engine.into_pending_tokens();
     tokens.sort_unstable();
     assert_eq!(tokens, [(1, true), (2, false)]);
 }

@@ -24,7 +24,7 @@ fn a_message_of_an_earlier_epoch_is_answered_with_the_view() {
     shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
     let msg = Msg::Claim {
         key: shard.key.clone(),
-        rests: 0,
+        passivations: 0,
     };
     let effects = shard.step(Input::Message {
         from: id("a@h"),

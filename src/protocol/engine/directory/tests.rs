@@ -128,7 +128,7 @@ fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
 }
 
 #[test]
-fn a_full_home_still_hands_out_a_server_at_rest() {
+fn a_full_home_still_grants_a_passivated_actor() {
     let mut home = Fixture::of("a@h");
     home.engine = home.engine.with_servers_max(0);
     home.hear("b@h", home.hold(1, 3, "3"));

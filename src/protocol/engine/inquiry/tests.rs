@@ -24,7 +24,7 @@ fn copy(gen_: u64, ver: u64, state: &'static str) -> Report {
     }
 }
 
-fn inquiries(effects: &[Effect]) -> usize {
+fn report_requests(effects: &[Effect]) -> usize {
     let sent = ["b@h", "c@h", "d@h"].map(|to| sent_to(to, effects));
     let asked = |msg: &&&Msg| matches!(msg, Msg::Inquire { .. });
     sent.iter().flatten().filter(asked).count()
@@ -33,19 +33,19 @@ fn inquiries(effects: &[Effect]) -> usize {
 #[test]
 fn a_home_without_authority_grants_the_newest_of_what_all_members_report() {
     let mut shard = new_home();
-    assert_eq!(inquiries(&shard.claimed("d@h")), 3);
+    assert_eq!(report_requests(&shard.claimed("d@h")), 3);
     shard.reported("b@h", copy(3, 7, "7"));
     shard.reported("b@h", copy(3, 7, "7"));
     assert_eq!(grants(&shard.reported("d@h", Report::Nothing)), 0);
     // The claimant repeats its claim. The home then asks only the member that has not reported.
-    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    assert_eq!(report_requests(&shard.claimed("d@h")), 1);
     let effects = shard.reported("c@h", copy(3, 6, "6"));
     let granted = Msg::Grant {
         key: shard.key.clone(),
         gen_: Epoch(5),
         ver: 7,
         data: data("7"),
-        rests: 0,
+        passivations: 0,
     };
     assert!(sent_to("d@h", &effects).contains(&&granted), "{effects:?}");
     // Now the home knows the owner, and need not ask again.
@@ -62,7 +62,7 @@ fn a_member_that_was_not_connected_is_asked_when_it_is() {
     let mut shard = new_home();
     shard.claimed("d@h");
     shard.reported("b@h", Report::Nothing);
-    assert_eq!(inquiries(&shard.step(Input::Linked)), 2);
+    assert_eq!(report_requests(&shard.step(Input::Linked)), 2);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn an_owner_that_reports_need_not_wait_for_the_others() {
 #[test]
 fn a_home_without_authority_owns_what_no_member_has() {
     let mut shard = new_home();
-    assert_eq!(inquiries(&shard.ask(1, request(1))), 3);
+    assert_eq!(report_requests(&shard.ask(1, request(1))), 3);
     for member in ["b@h", "c@h"] {
         assert_eq!(runs(&shard.reported(member, Report::Nothing)), 0);
     }
@@ -120,7 +120,7 @@ fn a_member_reports_what_it_has_unless_a_live_owner_does() {
         gen_: Epoch(1),
         ver: 0,
         data: Blob::EMPTY,
-        rests: 0,
+        passivations: 0,
     };
     owner.hear("a@h", grant);
     assert_eq!(report(&mut owner), Report::Owner);
@@ -128,7 +128,7 @@ fn a_member_reports_what_it_has_unless_a_live_owner_does() {
 
 /// The home of a key, whose record names d as the owner. But d has passivated the actor since. All
 /// nodes that had its copies were lost before this node knew that the barrier was complete.
-fn home_with_a_record_of_before_the_rest() -> Fixture {
+fn home_with_a_record_from_before_the_passivation() -> Fixture {
     let all = ["a@h", "b@h", "c@h", "d@h"];
     let mut shard = Fixture::in_view("c@h", view(1, &["c@h", "d@h"]), ranked(&all));
     shard.put("d@h", 1, 3, "3");
@@ -139,18 +139,18 @@ fn home_with_a_record_of_before_the_rest() -> Fixture {
 
 #[test]
 fn a_home_grants_a_left_over_copy_to_the_owner_that_has_nothing() {
-    let mut shard = home_with_a_record_of_before_the_rest();
-    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    let mut shard = home_with_a_record_from_before_the_passivation();
+    assert_eq!(report_requests(&shard.claimed("d@h")), 1);
     assert_eq!(grants(&shard.reported("d@h", Report::Nothing)), 1);
     assert_eq!(shard.engine.audit(), Ok(()));
 }
 
 #[test]
 fn a_home_with_authority_asks_the_owner_that_claims_what_it_should_have() {
-    let mut shard = home_with_a_record_of_before_the_rest();
+    let mut shard = home_with_a_record_from_before_the_passivation();
     shard.done_by(&["d@h"]);
     assert!(shard.engine.is_complete());
-    assert_eq!(inquiries(&shard.claimed("d@h")), 1);
+    assert_eq!(report_requests(&shard.claimed("d@h")), 1);
     shard.reported("d@h", Report::Nothing);
     assert_eq!(grants(&shard.claimed("d@h")), 1);
     // A late duplicate of this report does not undo the grant of this epoch.
@@ -166,5 +166,5 @@ fn what_was_reported_under_an_earlier_view_does_not_count() {
     shard.claimed("d@h");
     shard.reported("b@h", Report::Nothing);
     shard.step(Input::Install(view(6, &["a@h", "b@h", "c@h", "d@h"])));
-    assert_eq!(inquiries(&shard.claimed("d@h")), 3);
+    assert_eq!(report_requests(&shard.claimed("d@h")), 3);
 }

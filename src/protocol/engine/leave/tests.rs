@@ -54,7 +54,7 @@ fn a_node_that_quiesces_does_not_claim_what_it_owns() {
         gen_: Epoch(1),
         ver: 7,
         data: data("7"),
-        rests: 0,
+        passivations: 0,
     };
     shard.hear("a@h", grant);
     shard.step(Input::Quiesce);

@@ -66,7 +66,7 @@ fn a_server_is_not_said_to_be_deleted_before_its_keepers_know() {
     assert_eq!(shard.step(Input::Locate { token: 3, key }), []);
     shard.acked("b@h", 2);
     let (key, gen_) = (shard.key.clone(), Epoch(1));
-    shard.step(Input::Rest { key, gen_ });
+    shard.step(Input::Passivate { key, gen_ });
     let found = shard.step(Input::Tick);
     assert!(found.contains(&Effect::Found {
         token: 3,

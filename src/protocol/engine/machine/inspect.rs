@@ -59,14 +59,14 @@ impl Engine {
 
     /// Whether a tombstone may be dropped here in this view, or in the next one.
     #[doc(hidden)]
-    pub fn has_blanks(&self) -> bool {
-        self.slots.has_blanks()
+    pub fn has_tombstones(&self) -> bool {
+        self.slots.has_tombstones()
     }
 
     /// How many actors this shard has passivated.
     #[doc(hidden)]
-    pub fn rests(&self) -> u64 {
-        self.rests.count()
+    pub fn passivations(&self) -> u64 {
+        self.passivations.count()
     }
 
     /// Recounts the pending requests and bytes, and compares the result with the counters.
@@ -84,10 +84,10 @@ impl Engine {
         }
         all.extend(self.wanted.requests());
         all.extend(self.forwards.requests());
-        all.extend(self.suspects.requests());
+        all.extend(self.probation.requests());
         let questions = self.questions.tokens().len();
         let bytes_max = self
-            .books
+            .pending_requests
             .bytes_max()
             .saturating_add(self.parked.bytes_max());
         let others = [
@@ -100,11 +100,16 @@ impl Engine {
             ("the limit of bytes", self.held_bytes() <= bytes_max),
             (
                 "the limit of key recoveries",
-                self.inquiries.is_within_limit(),
+                self.key_recoveries.is_within_limit(),
             ),
         ];
-        let books = self.books.audit(&all, reply_bytes, questions).into_iter();
-        let mut checks = books.chain(self.slots.audit(&self.cx)).chain(others);
+        let request_checks = self
+            .pending_requests
+            .audit(&all, reply_bytes, questions)
+            .into_iter();
+        let mut checks = request_checks
+            .chain(self.slots.audit(&self.cx))
+            .chain(others);
         match checks.find(|(_, holds)| !holds) {
             Some((what, _)) => Err(what.to_owned()),
             None => Ok(()),
@@ -123,13 +128,13 @@ impl Engine {
     #[doc(hidden)]
     pub fn forget_history(&mut self, key: &Key) {
         self.cx.layout.forget_history(key);
-        self.cx.barrier.forget_history(self.slots.has_blanks());
+        self.cx.barrier.forget_history(self.slots.has_tombstones());
         self.forwards.forget_history();
         if self.cx.room.refusing.is_empty() && !self.view().shares_load() {
             self.cx.lost = Default::default();
         }
         if self.slots.timers().is_empty() {
-            self.suspects.forget_losses();
+            self.probation.forget_losses();
         }
         self.slots.forget_history(&self.cx, key);
     }

@@ -4,7 +4,7 @@ use super::Engine;
 use crate::protocol::defect::Defect;
 use crate::protocol::engine::barrier::Barrier;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::inquiry::Inquiries;
+use crate::protocol::engine::inquiry::KeyRecoveries;
 use crate::protocol::engine::leave;
 use crate::protocol::engine::proof::Proof;
 use crate::protocol::engine::slots::RecoveredRecords;
@@ -45,13 +45,20 @@ impl Engine {
         self.cx.barrier = Barrier::open(is_purged && self.is_clean(was_complete && change.is_next));
 
         // The answers that members sent in the old view are void.
-        self.inquiries = Inquiries::default();
-        self.censuses.forget_answers();
-        self.books.forget_refused();
+        self.key_recoveries = KeyRecoveries::default();
+        self.scans.forget_answers();
+        self.pending_requests.forget_refused();
 
-        let rests = self.rests.count();
+        let passivations = self.passivations.count();
         let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
-            leave::give_up(&mut self.books, &mut self.wanted, rests, key, own, out);
+            leave::give_up(
+                &mut self.pending_requests,
+                &mut self.wanted,
+                passivations,
+                key,
+                own,
+                out,
+            );
         };
         if let Some(recovered) = recovered {
             self.slots.restore(recovered, &mut give_up, out);
@@ -78,7 +85,7 @@ impl Engine {
     fn is_purged(&self) -> bool {
         !self.slots.has_disk()
             || self.purged == self.epoch()
-            || self.cx.planted.has(Defect::BlankBeforeDisks)
+            || self.cx.planted.has(Defect::TombstoneBeforeDisks)
     }
 
     /// Whether this node holds neither older copies nor requests from earlier views: see

@@ -26,10 +26,10 @@ impl Engine {
         self.cx.barrier.is_done_sent()
     }
 
-    /// Whether [`Input::Heal`](super::super::Input::Heal) has work to do: keys to sweep after an
+    /// Whether [`Input::Repair`](super::super::Input::Repair) has work to do: keys to sweep after an
     /// install, or copies to send for the first time.
-    pub fn is_healing(&self) -> bool {
-        self.slots.is_healing()
+    pub fn is_repairing(&self) -> bool {
+        self.slots.is_repairing()
     }
 
     /// Whether this shard wants a new view with the same members, so that it can drop tombstones.
@@ -38,18 +38,18 @@ impl Engine {
     }
 
     /// Whether requests wait on probation, or the last one sent may still crash its node.
-    pub fn has_suspects(&self) -> bool {
-        self.suspects.is_busy(&self.forwards, self.cx.tick)
+    pub fn has_requests_on_probation(&self) -> bool {
+        self.probation.is_busy(&self.forwards, self.cx.tick)
     }
 
     /// Whether the only requests left are those of peers that this node has not started. A leaving node never starts them.
     pub fn is_quiet(&self) -> bool {
-        leave::is_quiet(&self.books, &self.wanted)
+        leave::is_quiet(&self.pending_requests, &self.wanted)
     }
 
     /// The bytes of all pending requests, replies and parked messages.
     pub fn held_bytes(&self) -> usize {
-        self.books.bytes() + self.parked.bytes()
+        self.pending_requests.bytes() + self.parked.bytes()
     }
 
     /// About how much memory the slots take.
@@ -82,7 +82,7 @@ impl Engine {
     /// Whether this node is the home of `key`, and may answer claims for it.
     pub fn has_authority(&self, key: &Key) -> bool {
         let slot = self.slots.unswept().get(key);
-        directory::has_authority(&self.cx, &self.inquiries, key, slot)
+        directory::has_authority(&self.cx, &self.key_recoveries, key, slot)
     }
 
     /// The keepers of `key`, if this node owns it.
@@ -126,16 +126,16 @@ impl Engine {
 
     /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its
     /// state.
-    pub fn may_rest(&self, key: &Key, gen_: Epoch) -> bool {
-        rest::may_rest(&self.cx, &self.slots, &self.leave, key, gen_)
+    pub fn may_passivate(&self, key: &Key, gen_: Epoch) -> bool {
+        rest::may_passivate(&self.cx, &self.slots, &self.leave, key, gen_)
     }
 
     /// Whether the actor of `key` can begin to move to the member `to`.
     pub fn may_move(&self, key: &Key, gen_: Epoch, to: &NodeId) -> bool {
         let layout = &self.cx.layout;
         let is_target = to != layout.me() && layout.placement().hosts(to, key.kind());
-        let is_calm = self.cx.barrier.is_complete() && !self.leave.is_quiescing();
-        is_target && is_calm && self.view().shares_load() && self.owns(key) == Some(gen_)
+        let is_stable = self.cx.barrier.is_complete() && !self.leave.is_quiescing();
+        is_target && is_stable && self.view().shares_load() && self.owns(key) == Some(gen_)
     }
 
     /// Whether the requests for `key` are deferred, since its actor is about to move.

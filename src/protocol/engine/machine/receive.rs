@@ -122,9 +122,9 @@ impl Engine {
         out: &mut dyn Effects,
     ) {
         match msg {
-            Msg::Claim { key, rests } => {
+            Msg::Claim { key, passivations } => {
                 let key = self.touch(&key, out);
-                self.directory().claim(from, key, rests, out);
+                self.directory().claim(from, key, passivations, out);
             }
             Msg::OwnerIs { key, owner } => {
                 let key = self.touch(&key, out);
@@ -144,10 +144,11 @@ impl Engine {
                 gen_,
                 ver,
                 data,
-                rests,
+                passivations,
             } => {
                 let key = self.touch(&key, out);
-                self.router().granted(key, gen_, ver, data, rests, out);
+                self.router()
+                    .granted(key, gen_, ver, data, passivations, out);
             }
             Msg::Put {
                 key,
@@ -210,7 +211,7 @@ impl Engine {
                 let key = self.touch(&key, out);
                 if self.router().reported(from, key, report, out) {
                     self.locator().tell_askers(leased, key, out);
-                    self.inquiries.end(&key);
+                    self.key_recoveries.end(&key);
                 }
             }
             // A patch is valid in one view only, and this is another view: the owner retransmits
@@ -259,7 +260,7 @@ impl Engine {
             return self.trials().take_back(returned, out);
         }
         if let Some((pending, returned)) = forwards.take_answered(cx, from, token, out) {
-            self.books.finish(pending, answer, out);
+            self.pending_requests.finish(pending, answer, out);
             let mut trials = self.trials();
             trials.take_back(returned, out);
             trials.end_trial(token, out);

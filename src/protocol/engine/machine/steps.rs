@@ -57,9 +57,9 @@ impl Engine {
                     server::restart(&mut own, self.cx.planted, out);
                 }
             }
-            Input::Rest { key, gen_ } => {
+            Input::Passivate { key, gen_ } => {
                 let key = self.touch(&key, out);
-                self.rest(key, gen_, out);
+                self.passivate(key, gen_, out);
             }
             Input::Move { key, gen_, to } => {
                 if self.may_move(&key, gen_, &to) {
@@ -69,11 +69,11 @@ impl Engine {
             Input::Room(room) => self.set_room(leased, *room, out),
             Input::DropSurplus => self.slots.drop_surplus_early(&self.cx),
             Input::Install(view) => self.install(leased, view, None, out),
-            Input::Calm(epoch) => self.trials().calm(epoch, out),
-            Input::Heal => self.slots.heal(&self.cx, out),
+            Input::Synced(epoch) => self.trials().synced(epoch, out),
+            Input::Repair => self.slots.repair_next(&self.cx, out),
             Input::Tick => {
                 self.cx.tick += 1;
-                self.slots.drop_blanks_alone(&self.cx);
+                self.slots.drop_tombstones_alone(&self.cx);
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);
@@ -119,7 +119,7 @@ impl Engine {
 
     /// Accepts, on probation, the call of a timer that may have crashed lost nodes. The driver
     /// makes the call, as for any timer.
-    pub fn ask_suspect(
+    pub fn ask_on_probation(
         &mut self,
         token: u64,
         Due { key, dead }: Due,
@@ -192,7 +192,7 @@ impl Engine {
         timers::due(
             &self.cx,
             &mut self.slots,
-            &mut self.suspects,
+            &mut self.probation,
             &self.forwards,
             now,
         )
@@ -207,12 +207,12 @@ impl Engine {
     /// Records, just before a view is installed, which nodes are missing from it because they left
     /// gracefully.
     pub fn record_leavers(&mut self, left: Vec<NodeId>) {
-        self.suspects.record_leavers(left);
+        self.probation.record_leavers(left);
     }
 
     /// Consumes the engine. Returns the tokens of all local requests, each with whether the request
     /// may have been executed.
-    pub fn dissolve(self) -> Vec<(u64, bool)> {
+    pub fn into_pending_tokens(self) -> Vec<(u64, bool)> {
         let unstarted = |pending: &Pending| Some((pending.token()?, pending.request().again));
         let started = |pending: &Pending| Some((pending.token()?, true));
         let mut tokens = Vec::new();
@@ -222,8 +222,8 @@ impl Engine {
         }
         tokens.extend(self.wanted.requests().filter_map(unstarted));
         tokens.extend(self.forwards.requests().filter_map(started));
-        tokens.extend(self.suspects.requests().filter_map(started));
-        let asked = [self.questions.tokens(), self.censuses.tokens()].concat();
+        tokens.extend(self.probation.requests().filter_map(started));
+        let asked = [self.questions.tokens(), self.scans.tokens()].concat();
         tokens.extend(asked.into_iter().map(|token| (token, false)));
         tokens
     }
@@ -246,13 +246,13 @@ impl Engine {
 
     /// Passivates an actor if that is allowed. If the actor is moving, routes its deferred requests
     /// to the target.
-    fn rest(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
+    fn passivate(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
         let (cx, slots) = (&self.cx, &mut self.slots);
         let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
-        if !rest::may_rest(cx, slots, &self.leave, &key, gen_) && !skips_drain {
+        if !rest::may_passivate(cx, slots, &self.leave, &key, gen_) && !skips_drain {
             return;
         }
-        self.rests.rest(cx, slots, key, out);
+        self.passivations.passivate(cx, slots, key, out);
         if let Some(to) = self.moves.end(&key) {
             self.router().follow_move(key, to, out);
         }
@@ -277,11 +277,11 @@ impl Engine {
         self.locator().close(token);
         let (forwarded, returned) = self.forwards.withdraw(&self.cx, token, out).unzip();
         let pending = forwarded
-            .or_else(|| self.suspects.withdraw(token))
+            .or_else(|| self.probation.withdraw(token))
             .or_else(|| self.wanted.withdraw(&key, token))
             .or_else(|| server::withdraw(&mut self.slots.owned(key)?, token));
         if let Some(pending) = pending {
-            self.books.discard(pending);
+            self.pending_requests.discard(pending);
         }
         self.trials().take_back(returned.unwrap_or_default(), out);
     }
@@ -295,11 +295,11 @@ impl Engine {
             for pending in self.wanted.take(&key) {
                 let last_word = suspects::last_word(&self.cx, &self.slots, &key, pending.request());
                 let answer = last_word.unwrap_or(Answer::NotServing);
-                self.books.finish(pending, answer, out);
+                self.pending_requests.finish(pending, answer, out);
             }
         }
         self.locator().refuse(out);
-        self.censuses.refuse(out);
+        self.scans.refuse(out);
     }
 
     /// Makes each rule retransmit the messages that have had no acknowledgement or answer for `age`
@@ -310,11 +310,11 @@ impl Engine {
         }
         if age == 0 {
             self.slots.reopen_copies();
-            self.inquiries.ask_again(&self.cx.layout, out);
+            self.key_recoveries.ask_again(&self.cx.layout, out);
         } else {
             self.slots.resend_copies(&self.cx, age, out);
         }
-        self.slots.heal(&self.cx, out);
+        self.slots.repair_next(&self.cx, out);
         self.router().claim_again(age, out);
         self.forwards.resend(self.cx.tick, age, out);
         self.trials().try_next(out);
@@ -324,7 +324,7 @@ impl Engine {
     }
 
     fn revisit_lagging(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
-        let (slots, books) = (&mut self.slots, &mut self.books);
-        owner::revisit_lagging(&self.cx, slots, books, leased, put_by, out);
+        let (slots, pending_requests) = (&mut self.slots, &mut self.pending_requests);
+        owner::revisit_lagging(&self.cx, slots, pending_requests, leased, put_by, out);
     }
 }

@@ -29,10 +29,10 @@ fn draining(view: View) -> Fixture {
 fn deferred_requests_follow_the_actor_once_it_is_backed_up() {
     let mut shard = draining(sharing(1));
     assert_eq!(shard.ask(2, request(2)), []);
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
     shard.acked("b@h", 1);
     assert!(matches!(
-        sent_to("c@h", &shard.rest())[..],
+        sent_to("c@h", &shard.passivate())[..],
         [Msg::Forward { .. }]
     ));
     assert_eq!(grants(&shard.claimed("b@h")), 0);
@@ -55,7 +55,7 @@ fn an_actor_gets_its_deferred_requests_after_some_ticks_or_with_a_view() {
 fn a_reservation_expires() {
     let mut shard = draining(sharing(1));
     shard.acked("b@h", 1);
-    shard.rest();
+    shard.passivate();
     (0..RESERVED_TICKS).for_each(|_| drop(shard.step(Input::Tick)));
     assert_eq!(grants(&shard.claimed("b@h")), 1);
 }

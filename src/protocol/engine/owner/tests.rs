@@ -106,7 +106,7 @@ fn a_grant_is_not_an_ack() {
             gen_: Epoch(1),
             ver: 5,
             data: data("5"),
-            rests: 0,
+            passivations: 0,
         },
     );
     assert_eq!(starts(&effects), [&data("5")]);

@@ -53,7 +53,7 @@ fn owner() -> Fixture {
             gen_: Epoch(1),
             ver: 0,
             data: data(""),
-            rests: 0,
+            passivations: 0,
         },
     );
     shard.ran("one", Some("1"));
@@ -64,7 +64,7 @@ fn owner() -> Fixture {
 /// c has passivated the actor, and has dropped its record.
 fn former_owner() -> Fixture {
     let mut shard = owner();
-    shard.rest();
+    shard.passivate();
     shard.held_by("d@h", 2);
     shard.held_by("e@h", 2);
     assert_eq!(version(&shard), None);

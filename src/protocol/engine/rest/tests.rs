@@ -6,31 +6,30 @@ use crate::protocol::placement::Placement;
 use crate::protocol::types::{Epoch, Key, Kind};
 
 #[test]
-fn a_server_goes_to_rest_only_when_it_owes_nothing() {
+fn an_actor_is_passivated_only_when_it_owes_nothing() {
     let mut shard = Fixture::owner_of_an_unacked_version();
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
     shard.acked("b@h", 1);
     shard.ask(2, request(2));
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
     shard.ran("saw 1", None);
-    assert!(matches!(shard.rest()[..], [Effect::Stop { .. }, ..]));
+    assert!(matches!(shard.passivate()[..], [Effect::Stop { .. }, ..]));
 }
 
 #[test]
-fn no_server_goes_to_rest_while_the_barrier_goes_on_or_the_node_leaves() {
+fn no_actor_is_passivated_during_the_barrier_or_while_the_node_leaves() {
     let mut shard = Fixture::idle_owner();
     shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
     shard.done_by(&["a@h", "b@h"]);
     shard.step(Input::Quiesce);
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
 }
 
 #[test]
-fn the_copies_of_a_server_at_rest_are_sent_until_they_are_acknowledged_and_then_the_surplus_is_dropped()
- {
+fn passivated_copies_are_sent_until_acknowledged_and_then_the_surplus_is_dropped() {
     let mut shard = Fixture::idle_owner();
-    let effects = shard.rest();
+    let effects = shard.passivate();
     let hold = shard.hold(1, 2, "1");
     assert_eq!(
         shard.copies_to("a@h", &effects),
@@ -51,7 +50,7 @@ fn the_copies_of_a_server_at_rest_are_sent_until_they_are_acknowledged_and_then_
 }
 
 #[test]
-fn the_home_hands_out_what_rests_when_it_has_heard_so() {
+fn the_home_grants_a_passivated_actor_once_it_has_the_hold() {
     let mut shard = Fixture::of("a@h");
     shard.put("c@h", 1, 1, "1");
     assert_eq!(shard.claimed("c@h"), []);
@@ -66,15 +65,15 @@ fn the_home_hands_out_what_rests_when_it_has_heard_so() {
 }
 
 #[test]
-fn a_grant_of_before_the_rest_is_void() {
+fn a_grant_from_before_the_passivation_is_void() {
     let mut shard = Fixture::idle_owner();
-    shard.rest();
+    shard.passivate();
     shard.held_by("a@h", 2);
     shard.held_by("b@h", 2);
     assert_eq!(shard.granted(0, "", 0), []);
     let claim = Msg::Claim {
         key: shard.key.clone(),
-        rests: 1,
+        passivations: 1,
     };
     assert_eq!(sent_to("a@h", &shard.ask(2, request(2))), [&claim]);
     assert_eq!(shard.granted(0, "", 0), []);
@@ -82,7 +81,7 @@ fn a_grant_of_before_the_rest_is_void() {
 }
 
 #[test]
-fn a_grant_to_who_waited_since_before_another_server_went_to_rest_is_taken() {
+fn the_passivation_of_another_actor_does_not_void_the_grant_for_a_waiting_request() {
     let mut shard = Fixture::idle_owner();
     let resting = shard.key.clone();
     let others = (0..).map(|n| Key::new(Kind(2), format!("other{n}")));
@@ -91,13 +90,13 @@ fn a_grant_to_who_waited_since_before_another_server_went_to_rest_is_taken() {
     shard.key = others.into_iter().find(of_a).expect("some key");
     shard.ask(2, request(2));
     let other = std::mem::replace(&mut shard.key, resting);
-    assert_ne!(shard.rest(), []);
+    assert_ne!(shard.passivate(), []);
     shard.key = other;
     assert_eq!(starts(&shard.granted(4, "4", 0)), [&data("4")]);
 }
 
 #[test]
-fn a_late_put_of_who_rests_does_not_disturb_the_next_owner() {
+fn a_late_put_from_before_the_passivation_does_not_disturb_the_next_owner() {
     let mut shard = Fixture::of("b@h");
     shard.put("a@h", 1, 3, "3");
     shard.ask(1, request(1));

@@ -146,8 +146,8 @@ fn a_leaver_that_may_have_handed_over_is_no_loss() {
 fn an_actor_stays_active_while_a_holder_of_its_record_refuses_copies() {
     let mut shard = Fixture::idle_owner();
     refuse(&mut shard, &["b@h"]);
-    assert_eq!(shard.rest(), []);
+    assert_eq!(shard.passivate(), []);
     refuse(&mut shard, &["a@h"]);
-    shard.rest();
+    shard.passivate();
     assert_eq!(shard.engine.owns(&shard.key), None);
 }

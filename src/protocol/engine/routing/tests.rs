@@ -13,7 +13,7 @@ fn a_node_that_is_not_the_home_claims() {
         sent_to("a@h", &effects),
         [&Msg::Claim {
             key: shard.key.clone(),
-            rests: 0,
+            passivations: 0,
         }]
     );
 }
@@ -26,7 +26,7 @@ fn a_second_grant_changes_nothing() {
         gen_: Epoch(1),
         ver: 0,
         data: Blob::EMPTY,
-        rests: 0,
+        passivations: 0,
     };
     shard.ask(1, request(1));
     shard.hear("a@h", grant.clone());
@@ -54,11 +54,11 @@ fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
             gen_: Epoch(1),
             ver: 0,
             data: Blob::EMPTY,
-            rests: 0,
+            passivations: 0,
         },
     );
     assert_eq!(runs(&effects), 0);
-    assert_eq!(shard.engine.dissolve(), []);
+    assert_eq!(shard.engine.into_pending_tokens(), []);
 }
 
 #[test]

@@ -25,7 +25,7 @@
 //!
 //! Rule: **Tombstones** (passivation).
 //!
-//! [`Blanks`] tracks which tombstones were here at the last two installs. It reads the context, and
+//! [`Tombstones`] tracks which tombstones were here at the last two installs. It reads the context, and
 //! removes tombstones from the inventory.
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ const DROPPED_MAX: usize = 131_072;
 
 /// The tombstones that a shard may drop soon.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Blanks {
+pub(super) struct Tombstones {
     /// The tombstones that were here when this view was installed.
     noted_now: BTreeMap<Key, TombstoneMark>,
     /// The tombstones that were here when the previous view was installed, if this node completed
@@ -71,7 +71,7 @@ struct TombstoneMark {
     since: u64,
 }
 
-impl Blanks {
+impl Tombstones {
     pub(super) fn set_stay(&mut self, ticks: u64) {
         self.stay_ticks = ticks;
     }
@@ -133,7 +133,7 @@ impl Blanks {
         out: &mut dyn Effects,
     ) {
         let mut noted = std::mem::take(&mut self.noted_before);
-        if cx.planted.has(Defect::BlankDroppedEarly) {
+        if cx.planted.has(Defect::TombstoneDroppedEarly) {
             noted.append(&mut self.noted_now);
         } else if !cx.barrier.is_clean() {
             return;
@@ -141,7 +141,7 @@ impl Blanks {
         for (key, mark) in noted {
             let TombstoneMark { gen_, ver, since } = mark;
             let is_young = cx.tick - since < self.stay_ticks;
-            if is_young && !cx.planted.has(Defect::BlankForgotten) {
+            if is_young && !cx.planted.has(Defect::TombstoneForgotten) {
                 self.noted_now.insert(key, mark);
             } else if erase(inventory, &key, gen_, ver) {
                 for to in cx.layout.top(&key).filter(|to| *to != cx.layout.me()) {
@@ -165,7 +165,7 @@ impl Blanks {
         let (gen_, ver, since) = (rec.gen_, rec.ver, self.since);
         // Version 0: the actor never existed, there was only a claim whose sender was lost. These
         // few records stay.
-        (slot.role() == Role::Blank && ver > 0).then_some(TombstoneMark { gen_, ver, since })
+        (slot.role() == Role::Tombstone && ver > 0).then_some(TombstoneMark { gen_, ver, since })
     }
 
     /// Whether a grace period has just elapsed, since the install or since this was last true.
@@ -177,11 +177,14 @@ impl Blanks {
     /// The tombstones that may eventually be dropped.
     fn all(&self, inventory: &Inventory) -> impl Iterator<Item = (Key, TombstoneMark)> {
         let table = inventory.table();
-        let blank = |place: &usize| matches!(table.role_at(*place), Some((_, Role::Blank)));
-        (0..table.places()).filter(blank).filter_map(|place| {
-            let mark = self.mark_of(table.at(place)?)?;
-            Some((table.key_at(place)?, mark))
-        })
+        let is_tombstone =
+            |place: &usize| matches!(table.role_at(*place), Some((_, Role::Tombstone)));
+        (0..table.places())
+            .filter(is_tombstone)
+            .filter_map(|place| {
+                let mark = self.mark_of(table.at(place)?)?;
+                Some((table.key_at(place)?, mark))
+            })
     }
 }
 
@@ -189,7 +192,7 @@ impl Blanks {
 pub(super) fn erase(inventory: &mut Inventory, key: &Key, gen_: Epoch, ver: u64) -> bool {
     let is_it = |slot: &Slot| {
         let Slot::Rec(rec) = slot else { return false };
-        slot.role() == Role::Blank && (rec.gen_, rec.ver) == (gen_, ver)
+        slot.role() == Role::Tombstone && (rec.gen_, rec.ver) == (gen_, ver)
     };
     inventory.table().get(key).is_some_and(is_it) && inventory.remove(key).is_some()
 }

@@ -23,7 +23,7 @@ use crate::protocol::types::{Key, NodeId};
 
 /// The state of a key after it is reconciled with a new view.
 #[derive(Clone, Copy)]
-pub(super) enum Fit {
+pub(super) enum Reconciled {
     /// Its copies are in place.
     Settled,
     /// Some of its copies are missing, but no client waits for them.
@@ -50,7 +50,7 @@ pub(super) fn is_unaffected(cx: &Context, growth: &Growth, hash: u64, role: Role
     match role {
         Role::Owned => !growth.new.iter().any(keeps),
         Role::Kept => placement.is_among_first(hash, backups + 1, growth.me),
-        Role::Loose | Role::Blank => false,
+        Role::Loose | Role::Tombstone => false,
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn adapt(
     growth: Option<&Growth>,
     key: &Key,
     slot: &mut Slot,
-) -> (Fit, bool) {
+) -> (Reconciled, bool) {
     let layout = &cx.layout;
     let first = layout.placement().first(key.hash(), layout.backups() + 1);
     match slot {
@@ -86,11 +86,11 @@ pub(super) fn record_of_leaver(cx: &Context, own: &Own) -> Rec {
 }
 
 /// `first`: the nodes that would hold an ownerless record of the key.
-fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Fit {
+fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Reconciled {
     let (placement, me) = (cx.layout.placement(), cx.layout.me());
     if !placement.is_active(me) {
         own.unsettled = false;
-        return Fit::Urgent(Need::HandOver);
+        return Reconciled::Urgent(Need::HandOver);
     }
     let keepers = placement.keepers_among(first, me, cx.layout.backups());
     let same = keepers.iter().copied().eq(own.keeper_ids());
@@ -109,11 +109,11 @@ fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Fit {
     own.put_at = cx.tick;
     own.unsettled = !own.is_synced();
     if !own.waiting.is_empty() {
-        Fit::Urgent(Need::Copies)
+        Reconciled::Urgent(Need::Copies)
     } else if own.unsettled {
-        Fit::Open
+        Reconciled::Open
     } else {
-        Fit::Settled
+        Reconciled::Settled
     }
 }
 
@@ -123,7 +123,7 @@ fn adapt_record(
     key: &Key,
     rec: &mut Rec,
     is_surplus: bool,
-) -> Fit {
+) -> Reconciled {
     let owner = rec.owner.as_deref();
     let live = owner.is_some_and(|owner| cx.layout.is_active(owner));
     let only_dead = cx.planted.has(Defect::OnlyDeadOwnersPushed);
@@ -134,15 +134,15 @@ fn adapt_record(
     // place, or the member that passivated it is still sending them.
     let adds_nobody = |growth: &Growth| growth.new.is_empty() || cx.planted.has(Defect::RestedKept);
     if rec.owner.is_none() && rec.acks.is_none() && growth.is_some_and(adds_nobody) {
-        return Fit::Settled;
+        return Reconciled::Settled;
     }
     if cx.planted.has(Defect::DropAtInstall) && is_surplus {
-        return Fit::Urgent(Need::Removal);
+        return Reconciled::Urgent(Need::Removal);
     }
     rec.acks = (!rec.has_confirmed_owner(cx)).then_some(0);
     match rec.acks {
-        Some(_) => Fit::Open,
-        None => Fit::Settled,
+        Some(_) => Reconciled::Open,
+        None => Reconciled::Settled,
     }
 }
 

@@ -17,7 +17,7 @@
 //!
 //! Rule: **Repair** (views).
 //!
-//! [`Healing`] owns the two lists. [`Healer`] also stores acknowledgements in records, and drops a
+//! [`Repair`] owns the two lists. [`Healer`] also stores acknowledgements in records, and drops a
 //! surplus record that has reached its holders.
 
 use std::collections::VecDeque;
@@ -31,8 +31,8 @@ use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::Copied;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// The batch size: how many keys one `Input::Heal` sends.
-const HEAL_AT_ONCE: usize = 256;
+/// The batch size: how many keys one `Input::Repair` sends.
+const REPAIRED_AT_ONCE: usize = 256;
 
 /// How many under-replicated keys one tick checks for retransmission. Few copies get lost.
 const RESENT_AT_A_TICK: usize = 1_024;
@@ -54,7 +54,7 @@ const TRICKLE_BYTES: (usize, usize) = (64 * 1024, 1024);
 /// The copies that this epoch needs and that are not in place yet. After this node has sent its
 /// `Done`, only the copies of passivations are left.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Healing {
+pub(super) struct Repair {
     /// The keys whose copies were not sent yet.
     open: Vec<Key>,
     /// The keys whose copies were sent.
@@ -65,7 +65,7 @@ pub(super) struct Healing {
     debt: usize,
 }
 
-impl Healing {
+impl Repair {
     /// Lists a key whose copies must be sent.
     pub(super) fn queue(&mut self, key: &Key) {
         self.open.push(key.clone());
@@ -109,18 +109,18 @@ impl Healing {
 /// The repair rule, with everything that it may touch.
 pub(super) struct Healer<'a> {
     pub(super) cx: &'a Context,
-    pub(super) healing: &'a mut Healing,
+    pub(super) repair: &'a mut Repair,
     pub(super) inventory: &'a mut Inventory,
 }
 
 impl Healer<'_> {
     /// Sends the next copies for the first time.
     pub(super) fn send_next(&mut self, out: &mut dyn Effects) {
-        if self.healing.wants_keys() {
+        if self.repair.wants_keys() {
             self.walk();
         }
-        for _ in 0..HEAL_AT_ONCE {
-            let Some(key) = self.healing.open.pop() else {
+        for _ in 0..REPAIRED_AT_ONCE {
+            let Some(key) = self.repair.open.pop() else {
                 return;
             };
             self.send_copies(&key, |_| true, out);
@@ -131,21 +131,21 @@ impl Healer<'_> {
     /// ticks old. `has_sent_all`: whether each copy was sent once.
     pub(super) fn resend(&mut self, age: u64, has_sent_all: bool, out: &mut dyn Effects) {
         let tick = self.cx.tick;
-        if has_sent_all && (self.healing.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
-            self.healing.begin_walk(self.inventory);
+        if has_sent_all && (self.repair.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
+            self.repair.begin_walk(self.inventory);
         }
-        self.healing.debt = self.healing.debt.saturating_sub(TRICKLE_BYTES.0);
+        self.repair.debt = self.repair.debt.saturating_sub(TRICKLE_BYTES.0);
         // The replication rule itself retransmits the lagging keys.
         let is_due = |own: &Own| !own.listed.lags && own.put_at + age <= tick;
-        let count = self.healing.sent.len().min(RESENT_AT_A_TICK);
-        let sent: Vec<Key> = self.healing.sent.drain(..count).collect();
+        let count = self.repair.sent.len().min(RESENT_AT_A_TICK);
+        let sent: Vec<Key> = self.repair.sent.drain(..count).collect();
         for keys in sent.chunks(PREFETCHED) {
             prefetch_keys(self.inventory.table(), keys.iter().map(Key::borrowed));
             for key in keys {
                 match self.refused_bytes(key) {
-                    Some(_) if self.healing.debt >= TRICKLE_BYTES.0 => self.list_as_sent(key),
+                    Some(_) if self.repair.debt >= TRICKLE_BYTES.0 => self.list_as_sent(key),
                     refused => {
-                        self.healing.debt += refused.map_or(0, |bytes| bytes + TRICKLE_BYTES.1);
+                        self.repair.debt += refused.map_or(0, |bytes| bytes + TRICKLE_BYTES.1);
                         self.send_copies(key, is_due, out);
                     }
                 }
@@ -218,22 +218,22 @@ impl Healer<'_> {
     }
 
     fn list_as_sent(&mut self, key: &Key) {
-        match self.healing.sent.len() < LISTED_MAX {
-            true => self.healing.sent.push_back(key.clone()),
+        match self.repair.sent.len() < LISTED_MAX {
+            true => self.repair.sent.push_back(key.clone()),
             false => *self.inventory.has_unlisted() = true,
         }
     }
 
     /// Lists the under-replicated keys in the next buckets of the walk.
     fn walk(&mut self) {
-        let Some((next, moves)) = self.healing.walk else {
+        let Some((next, moves)) = self.repair.walk else {
             return;
         };
         let table = self.inventory.table();
         // A rehash may have moved slots to buckets that the walk has passed.
         let next = if moves == table.moves() { next } else { 0 };
         let end = table.places().min(next + WALKED_AT_ONCE);
-        self.healing.walk = (end < table.places()).then_some((end, table.moves()));
+        self.repair.walk = (end < table.places()).then_some((end, table.moves()));
         let is_unsettled = |place: &usize| table.at(*place).is_some_and(Slot::is_unsettled);
         let keys = (next..end)
             .filter(is_unsettled)
@@ -241,7 +241,7 @@ impl Healer<'_> {
         for key in keys.collect::<Vec<_>>() {
             match self.refused_bytes(&key) {
                 Some(_) => self.list_as_sent(&key),
-                None => self.healing.queue(&key),
+                None => self.repair.queue(&key),
             }
         }
     }

@@ -338,7 +338,7 @@ impl Owned<'_> {
     }
 
     /// Takes an under-replicated key off the lagging list, and leaves its retransmission to repair.
-    pub(crate) fn leave_to_healing(&mut self) {
+    pub(crate) fn leave_to_repair(&mut self) {
         self.derived.lagging.leave(&mut self.own.listed);
         self.derived.has_unlisted = true;
     }

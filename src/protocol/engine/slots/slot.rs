@@ -12,7 +12,7 @@ use crate::protocol::engine::context::Context;
 use crate::protocol::engine::store::lagging::Listed;
 use crate::protocol::engine::store::queue::Queue;
 use crate::protocol::engine::store::table::{Role, Tagged};
-use crate::protocol::snapshot::is_blank;
+use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
@@ -215,7 +215,7 @@ impl Slot {
     /// Whether the slot has only a dedup window, and no state: the actor was deleted, or its calls
     /// have failed.
     pub(crate) fn has_lost_its_state(&self) -> bool {
-        !self.data().is_empty() && is_blank(self.data())
+        !self.data().is_empty() && is_tombstone(self.data())
     }
 
     /// Whether a member that is missing in an outage may have a later version than this slot of `key`.
@@ -281,7 +281,7 @@ impl Tagged for Slot {
         match self {
             Self::Own(_) => Role::Owned,
             Self::Rec(rec) if rec.confirmed && rec.owner.is_some() => Role::Kept,
-            Self::Rec(rec) if rec.owner.is_none() && is_blank(&rec.data) => Role::Blank,
+            Self::Rec(rec) if rec.owner.is_none() && is_tombstone(&rec.data) => Role::Tombstone,
             Self::Rec(_) => Role::Loose,
         }
     }
@@ -305,6 +305,9 @@ mod tests {
         assert_eq!(role(loose()), Role::Loose);
         let owner = Some(Arc::new(NodeId::new("a@h", 1)));
         assert_eq!(role(Rec { owner, ..loose() }), Role::Kept);
-        assert_eq!(role(Rec::without_owner(Epoch(1), 2, b"\0")), Role::Blank);
+        assert_eq!(
+            role(Rec::without_owner(Epoch(1), 2, b"\0")),
+            Role::Tombstone
+        );
     }
 }

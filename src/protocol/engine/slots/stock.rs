@@ -7,7 +7,7 @@ use super::inventory::{Inventory, SLOT_BYTES};
 use super::slot::{Rec, Slot};
 use super::sweep::GiveUp;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::snapshot::is_blank;
+use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, Kind};
 
 /// The ownerless records that a disk holds for one shard.
@@ -57,7 +57,7 @@ impl RecoveredRecords {
     /// Adds the number of recovered actors of each type to `counts`.
     pub fn count(&self, counts: &mut BTreeMap<Kind, u64>) {
         for (key, slot) in self.inventory.table().contents() {
-            *counts.entry(key.kind()).or_default() += u64::from(!is_blank(slot.data()));
+            *counts.entry(key.kind()).or_default() += u64::from(!is_tombstone(slot.data()));
         }
     }
 

@@ -18,15 +18,15 @@
 //! Rule: **Sweep** (views).
 //!
 //! [`Sweep`] owns the cursor, and the surplus records that it has found. [`Sweeper`] changes slots
-//! as `fit` decides, and reports its findings to [`Healing`] and [`Blanks`].
+//! as `reconciled` decides, and reports its findings to [`Repair`] and [`Tombstones`].
 
 use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
-use super::blanks::Blanks;
-use super::fit::{self, Fit, Need};
-use super::healing::Healing;
+use super::blanks::Tombstones;
+use super::fit::{self, Need, Reconciled};
+use super::healing::Repair;
 use super::inventory::Inventory;
 use super::prefetch::{PREFETCHED, prefetch, prefetch_keys};
 use super::slot::{Own, Slot, Stamp};
@@ -159,8 +159,8 @@ pub(super) struct Sweeper<'a> {
     pub(super) cx: &'a Context,
     pub(super) sweep: &'a mut Sweep,
     pub(super) inventory: &'a mut Inventory,
-    pub(super) healing: &'a mut Healing,
-    pub(super) blanks: &'a mut Blanks,
+    pub(super) repair: &'a mut Repair,
+    pub(super) tombstones: &'a mut Tombstones,
 }
 
 impl Sweeper<'_> {
@@ -177,7 +177,7 @@ impl Sweeper<'_> {
             self.finish(give_up, out);
         }
         self.inventory.next_stamp();
-        self.healing.clear();
+        self.repair.clear();
         let table = self.inventory.table();
         *self.sweep = Sweep {
             next: (!table.is_empty()).then_some(0),
@@ -269,15 +269,16 @@ impl Sweeper<'_> {
     /// if it needs immediate work.
     fn look_at(&mut self, place: usize) -> Option<(Key, Need)> {
         self.inventory.adapt_once(place, |key, slot| {
-            let (fit, is_surplus) = fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
-            self.blanks.mark(key, slot);
+            let (reconciled, is_surplus) =
+                fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
+            self.tombstones.mark(key, slot);
             if is_surplus {
                 self.sweep.surplus.push_back(key.clone());
             }
-            match fit {
-                Fit::Settled => {}
-                Fit::Open => self.healing.queue(key),
-                Fit::Urgent(need) => return Some((key.clone(), need)),
+            match reconciled {
+                Reconciled::Settled => {}
+                Reconciled::Open => self.repair.queue(key),
+                Reconciled::Urgent(need) => return Some((key.clone(), need)),
             }
             None
         })?
@@ -305,7 +306,7 @@ impl Sweeper<'_> {
         };
         let rec = fit::record_of_leaver(self.cx, own);
         if rec.acks.is_some() {
-            self.healing.queue(key);
+            self.repair.queue(key);
         }
         self.sweep.surplus.push_back(key.clone());
         if let Some(Slot::Own(own)) = self.inventory.insert(key, Slot::Rec(rec)) {

@@ -20,7 +20,7 @@ impl Tagged for Plain {
             0 => Role::Owned,
             1 => Role::Kept,
             2 => Role::Loose,
-            _ => Role::Blank,
+            _ => Role::Tombstone,
         }
     }
 }
@@ -50,8 +50,8 @@ proptest! {
             let role = place.and_then(|at| table.role_at(at));
             prop_assert_eq!(role, naive.get(&key).map(|slot| (key.hash(), slot.role())));
             prop_assert_eq!(table.get(&key), naive.get(&key));
-            let blanks = naive.values().filter(|slot| slot.role() == Role::Blank).count();
-            prop_assert_eq!((table.len(), table.blanks()), (naive.len(), blanks));
+            let tombstones = naive.values().filter(|slot| slot.role() == Role::Tombstone).count();
+            prop_assert_eq!((table.len(), table.tombstones()), (naive.len(), tombstones));
             prop_assert!(table.is_tagged());
         }
         prop_assert!(table.iter().eq(naive.iter().map(|(key, slot)| (key.clone(), slot))));

@@ -13,7 +13,7 @@ pub(crate) struct Queue<T> {
     first: Option<T>,
     /// The items behind the first; none if there are none.
     #[expect(clippy::box_collection, reason = "mostly it is not there")]
-    rest: Option<Box<VecDeque<T>>>,
+    tail: Option<Box<VecDeque<T>>>,
 }
 
 impl<T> Queue<T> {
@@ -22,7 +22,7 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        usize::from(self.first.is_some()) + self.rest.as_ref().map_or(0, |rest| rest.len())
+        usize::from(self.first.is_some()) + self.tail.as_ref().map_or(0, |tail| tail.len())
     }
 
     pub(crate) fn front(&self) -> Option<&T> {
@@ -33,13 +33,13 @@ impl<T> Queue<T> {
         if self.first.is_none() {
             self.first = Some(item);
         } else {
-            self.rest.get_or_insert_default().push_back(item);
+            self.tail.get_or_insert_default().push_back(item);
         }
     }
 
     pub(crate) fn pop_front(&mut self) -> Option<T> {
         let item = self.first.take()?;
-        self.first = self.of_rest(VecDeque::pop_front);
+        self.first = self.take_from_tail(VecDeque::pop_front);
         Some(item)
     }
 
@@ -51,33 +51,33 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn pop_back(&mut self) -> Option<T> {
-        self.of_rest(VecDeque::pop_back)
+        self.take_from_tail(VecDeque::pop_back)
             .or_else(|| self.first.take())
     }
 
     pub(crate) fn remove(&mut self, at: usize) -> Option<T> {
         match at.checked_sub(1) {
             None => self.pop_front(),
-            Some(at) => self.of_rest(|rest| rest.remove(at)),
+            Some(at) => self.take_from_tail(|tail| tail.remove(at)),
         }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        let rest = self.rest.iter().flat_map(|rest| rest.iter());
-        self.first.iter().chain(rest)
+        let tail = self.tail.iter().flat_map(|tail| tail.iter());
+        self.first.iter().chain(tail)
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        let rest = self.rest.iter_mut().flat_map(|rest| rest.iter_mut());
-        self.first.iter_mut().chain(rest)
+        let tail = self.tail.iter_mut().flat_map(|tail| tail.iter_mut());
+        self.first.iter_mut().chain(tail)
     }
 
-    /// Takes an item out of `rest`, if there is one, and frees `rest` when it becomes empty.
-    fn of_rest(&mut self, take: impl FnOnce(&mut VecDeque<T>) -> Option<T>) -> Option<T> {
-        let rest = self.rest.as_mut()?;
-        let item = take(rest);
-        if rest.is_empty() {
-            self.rest = None;
+    /// Takes an item out of `tail`, if there is one, and frees `tail` when it becomes empty.
+    fn take_from_tail(&mut self, take: impl FnOnce(&mut VecDeque<T>) -> Option<T>) -> Option<T> {
+        let tail = self.tail.as_mut()?;
+        let item = take(tail);
+        if tail.is_empty() {
+            self.tail = None;
         }
         item
     }
@@ -87,7 +87,7 @@ impl<T> Default for Queue<T> {
     fn default() -> Self {
         Self {
             first: None,
-            rest: None,
+            tail: None,
         }
     }
 }
@@ -97,8 +97,8 @@ impl<T> IntoIterator for Queue<T> {
     type IntoIter = Chain<option::IntoIter<T>, vec_deque::IntoIter<T>>;
 
     fn into_iter(self) -> Self::IntoIter {
-        let rest = self.rest.map(|rest| *rest).unwrap_or_default();
-        self.first.into_iter().chain(rest)
+        let tail = self.tail.map(|tail| *tail).unwrap_or_default();
+        self.first.into_iter().chain(tail)
     }
 }
 
@@ -128,12 +128,12 @@ mod tests {
     fn it_takes_memory_only_while_several_wait() {
         let mut queue = Queue::default();
         queue.push_back(1);
-        assert!(queue.rest.is_none());
+        assert!(queue.tail.is_none());
         queue.push_back(2);
-        assert!(queue.rest.is_some());
+        assert!(queue.tail.is_some());
         queue.pop_front();
-        assert!(queue.rest.is_none());
+        assert!(queue.tail.is_none());
         queue.push_back(3);
-        assert_eq!((queue.pop_back(), queue.rest.is_none()), (Some(3), true));
+        assert_eq!((queue.pop_back(), queue.tail.is_none()), (Some(3), true));
     }
 }

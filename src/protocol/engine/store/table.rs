@@ -32,7 +32,7 @@ pub(crate) enum Role {
     /// Any other record.
     Loose,
     /// A record without an owner and without a state: the tombstone of a deleted actor.
-    Blank,
+    Tombstone,
 }
 
 /// The lowest of the bits that hashes leave free.
@@ -71,7 +71,7 @@ impl<V: Tagged> Entry<V> {
             0 => Role::Owned,
             1 => Role::Kept,
             2 => Role::Loose,
-            _ => Role::Blank,
+            _ => Role::Tombstone,
         }
     }
 
@@ -247,9 +247,9 @@ impl<V: Tagged> Table<V> {
         self.entries.len()
     }
 
-    /// How many slots are [`Role::Blank`].
-    pub(crate) fn blanks(&self) -> usize {
-        self.count(Role::Blank)
+    /// How many slots are [`Role::Tombstone`].
+    pub(crate) fn tombstones(&self) -> usize {
+        self.count(Role::Tombstone)
     }
 
     /// How many slots have that role.

@@ -32,10 +32,10 @@ fn install(shard: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
 }
 
 /// Completes the barrier of the view in all shards of the node.
-fn calm(shard: &mut Fixture, members: &[&str]) -> Vec<Effect> {
+fn sync(shard: &mut Fixture, members: &[&str]) -> Vec<Effect> {
     let mut effects = shard.done_by(members);
     let epoch = shard.engine.epoch();
-    effects.extend(shard.step(Input::Calm(epoch)));
+    effects.extend(shard.step(Input::Synced(epoch)));
     effects
 }
 
@@ -58,8 +58,8 @@ fn answer(shard: &mut Fixture, from: &str, token: u64, answer: Answer) -> Vec<Ef
 #[test]
 fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
     let mut shard = with_requests_at_b(&[7]);
-    let rest = ["a@h", "c@h", "d@h", "e@h"];
-    let effects = install(&mut shard, 2, &rest);
+    let survivors = ["a@h", "c@h", "d@h", "e@h"];
+    let effects = install(&mut shard, 2, &survivors);
     assert_eq!(forwards(&effects), []);
     assert_eq!(answers(&effects), []);
     // A later request is routed at once.
@@ -69,9 +69,9 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
     let effects = shard.done_by(&["a@h", "c@h", "d@h"]);
     assert!(has_progress(&effects, Progress::Complete));
     assert_eq!(forwards(&effects), []);
-    let effects = shard.step(Input::Calm(Epoch(1)));
+    let effects = shard.step(Input::Synced(Epoch(1)));
     assert_eq!(effects, [], "that was the view before");
-    let effects = shard.step(Input::Calm(Epoch(2)));
+    let effects = shard.step(Input::Synced(Epoch(2)));
     let [("a@h", token, request)] = forwards(&effects)[..] else {
         panic!("it goes to one more node: {effects:?}");
     };
@@ -81,13 +81,13 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
 }
 
 #[test]
-fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_can() {
+fn a_request_on_probation_avoids_the_node_of_its_client_if_another_one_can_run_it() {
     let names = ["a@h", "b@h", "c@h"];
     // The key would be owned by its home, which is the client's node.
     let mut shard = Fixture::of("a@h");
     shard.ask_with(Some("b@h"), 7, request(7));
     install(&mut shard, 2, &["a@h", "c@h"]);
-    let effects = calm(&mut shard, &["c@h"]);
+    let effects = sync(&mut shard, &["c@h"]);
     assert!(matches!(forwards(&effects)[..], [("c@h", ..)]));
     // If that node names this one as the owner, the request runs here.
     let token = forwards(&effects)[0].1;
@@ -102,11 +102,11 @@ fn the_node_that_hears_the_answer_does_not_try_a_suspect_itself_if_another_one_c
     hosted.epoch = Epoch(2);
     hosted.members.retain(|member| member.id != id("b@h"));
     shard.step(Input::Install(hosted));
-    assert_eq!(runs(&calm(&mut shard, &["c@h"])), 1);
+    assert_eq!(runs(&sync(&mut shard, &["c@h"])), 1);
 }
 
 #[test]
-fn a_suspect_runs_on_the_node_of_its_client_if_the_other_one_is_short_of_memory() {
+fn a_request_on_probation_runs_locally_if_the_other_node_is_short_of_memory() {
     let mut shard = Fixture::of("a@h");
     let short = vec![id("c@h")];
     shard.step(Input::Room(Box::new(Room {
@@ -115,7 +115,7 @@ fn a_suspect_runs_on_the_node_of_its_client_if_the_other_one_is_short_of_memory(
     })));
     shard.ask_with(Some("b@h"), 7, request(7));
     install(&mut shard, 2, &["a@h", "c@h"]);
-    let token = forwards(&calm(&mut shard, &["c@h"]))[0].1;
+    let token = forwards(&sync(&mut shard, &["c@h"]))[0].1;
     let owner = id("a@h");
     let named = Msg::OwnerIs {
         key: shard.key.clone(),
@@ -132,7 +132,7 @@ fn a_suspect_runs_on_the_node_of_its_client_if_the_other_one_is_short_of_memory(
 fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_request() {
     let mut shard = with_requests_at_b(&[7]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    let effects = calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
     assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
     // The request is quarantined now, and need not wait.
     let effects = install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
@@ -146,7 +146,7 @@ fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_requ
     let [("d@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(request.condemned(), Some(("b@h, a@h", &b"call"[..])));
+    assert_eq!(request.quarantined(), Some(("b@h, a@h", &b"call"[..])));
     assert!(request.again && request.id == Some(RequestId(7)));
     // If one more node dies meanwhile, the request is not blamed.
     let effects = install(&mut shard, 4, &["c@h", "e@h"]);
@@ -157,10 +157,10 @@ fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_requ
 }
 
 #[test]
-fn suspects_leave_one_after_the_other() {
+fn requests_on_probation_are_sent_one_at_a_time() {
     let mut shard = with_requests_at_b(&[7, 8, 9]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    let effects = calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
     let [("a@h", first, _)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
@@ -180,7 +180,7 @@ fn suspects_leave_one_after_the_other() {
 /// Their clients time out after ten seconds, and the other shards wait for this shard's turn to
 /// end.
 #[test]
-fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
+fn a_thousand_slow_requests_on_probation_are_all_sent_after_a_second() {
     let numbers = Vec::from_iter(1..=1_000);
     let mut shard = with_requests_at_b(&numbers);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
@@ -190,23 +190,26 @@ fn a_thousand_suspects_whose_handlers_take_long_have_left_after_a_second() {
         tried.extend(ids);
         tried.len()
     };
-    assert_eq!(record(&calm(&mut shard, &["a@h", "c@h", "d@h"])), 1);
+    assert_eq!(record(&sync(&mut shard, &["a@h", "c@h", "d@h"])), 1);
     let mut counts = (0..10).map(|_| record(&shard.step(Input::Tick)));
     let before_last = counts.by_ref().take(9).last();
     assert!(before_last < Some(5), "first, each is alone");
     assert_eq!(counts.next(), Some(numbers.len()));
     (0..3).for_each(|_| drop(shard.step(Input::Tick)));
-    assert!(!shard.engine.has_suspects(), "it is the next shard's turn");
+    assert!(
+        !shard.engine.has_requests_on_probation(),
+        "it is the next shard's turn"
+    );
     // After another death, the requests are again sent one at a time.
     install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
-    assert_eq!(forwards(&calm(&mut shard, &["a@h", "d@h"])).len(), 1);
+    assert_eq!(forwards(&sync(&mut shard, &["a@h", "d@h"])).len(), 1);
 }
 
 #[test]
-fn no_suspect_follows_one_whose_node_may_be_dead() {
+fn no_trial_follows_one_whose_node_may_be_dead() {
     let mut shard = with_requests_at_b(&[7, 8]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    sync(&mut shard, &["a@h", "c@h", "d@h"]);
     shard.engine.unlinked(&id("a@h"));
     let is_next = |(.., request): &(&str, u64, &Request)| request.id == Some(RequestId(8));
     let ticks: Vec<Effect> = (0..20).flat_map(|_| shard.step(Input::Tick)).collect();
@@ -220,29 +223,29 @@ fn no_suspect_follows_one_whose_node_may_be_dead() {
 fn the_death_of_the_second_node_condemns_only_who_was_there() {
     let mut shard = with_requests_at_b(&[7, 8]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    sync(&mut shard, &["a@h", "c@h", "d@h"]);
     install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-    let effects = calm(&mut shard, &["c@h", "d@h"]);
+    let effects = sync(&mut shard, &["c@h", "d@h"]);
     let [("c@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
     assert_eq!(request.id, Some(RequestId(8)));
-    assert_eq!(request.condemned(), None);
+    assert_eq!(request.quarantined(), None);
 }
 
 #[test]
-fn a_suspect_that_another_death_interrupts_waits_again() {
+fn a_request_on_probation_waits_again_after_another_death() {
     let mut shard = with_requests_at_b(&[7]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    sync(&mut shard, &["a@h", "c@h", "d@h"]);
     // The node that has the request survives, but copies are missing again.
     let effects = install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
     assert_eq!(forwards(&effects), []);
-    let effects = calm(&mut shard, &["a@h", "d@h"]);
+    let effects = sync(&mut shard, &["a@h", "d@h"]);
     let [("a@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(request.condemned(), None);
+    assert_eq!(request.quarantined(), None);
 }
 
 #[test]
@@ -258,21 +261,21 @@ fn a_node_that_leaves_properly_has_died_with_nothing() {
 /// The previous view does not mark a node as leaving if too few others would stay to hold all
 /// copies.
 #[test]
-fn a_suspect_whose_second_node_leaves_properly_goes_to_a_third_one() {
+fn a_request_on_probation_goes_to_a_third_node_if_the_second_leaves_gracefully() {
     let mut shard = with_requests_at_b(&[7]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-    calm(&mut shard, &["a@h", "c@h", "d@h"]);
+    sync(&mut shard, &["a@h", "c@h", "d@h"]);
     shard.engine.record_leavers(vec![id("a@h")]);
     install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-    let effects = calm(&mut shard, &["c@h", "d@h"]);
+    let effects = sync(&mut shard, &["c@h", "d@h"]);
     let [("c@h", _, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(request.condemned(), None);
+    assert_eq!(request.quarantined(), None);
 }
 
 #[test]
-fn a_timer_is_no_suspect_after_proper_leaves() {
+fn a_timer_is_not_on_probation_after_graceful_leaves() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
     let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
     for (epoch, gone) in [(2, 1), (3, 2)] {
@@ -287,16 +290,16 @@ fn a_timer_is_no_suspect_after_proper_leaves() {
 }
 
 #[test]
-fn a_suspect_whose_client_gives_up_is_forgotten() {
+fn a_cancelled_request_on_probation_is_forgotten() {
     let mut shard = with_requests_at_b(&[7]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     let key = shard.key.clone();
     shard.step(Input::Cancel { key, token: 7 });
-    assert_eq!(forwards(&calm(&mut shard, &["a@h", "c@h", "d@h"])), []);
+    assert_eq!(forwards(&sync(&mut shard, &["a@h", "c@h", "d@h"])), []);
 }
 
 #[test]
-fn a_condemned_request_keeps_the_id_of_its_client() {
+fn a_quarantined_request_keeps_the_id_of_its_client() {
     let once = RequestId(5);
     let payload = [&<[u8; 16]>::from(once)[..], b"call"].concat();
     let request = || Request {
@@ -305,28 +308,28 @@ fn a_condemned_request_keeps_the_id_of_its_client() {
         ..request(1)
     };
     let dead = ["a@h", "b@h"].map(NodeName::new);
-    let mut condemned = request();
-    assert_eq!(condemned.condemned(), None);
-    condemned.condemn(&dead);
-    assert_eq!(condemned.condemned(), Some(("a@h, b@h", &b"call"[..])));
-    assert_eq!(condemned.ids(), request().ids());
+    let mut quarantined = request();
+    assert_eq!(quarantined.quarantined(), None);
+    quarantined.condemn(&dead);
+    assert_eq!(quarantined.quarantined(), Some(("a@h, b@h", &b"call"[..])));
+    assert_eq!(quarantined.ids(), request().ids());
     let mut brief = request();
     brief.condemn_briefly();
-    assert_eq!(brief.condemned(), Some(("", &b""[..])));
+    assert_eq!(brief.quarantined(), Some(("", &b""[..])));
     assert_eq!(brief.ids(), request().ids());
     let long = NodeName::new("ä".repeat(200));
-    let mut condemned = request();
-    condemned.condemn(&[long]);
+    let mut quarantined = request();
+    quarantined.condemn(&[long]);
     assert!(
-        condemned
-            .condemned()
+        quarantined
+            .quarantined()
             .is_some_and(|(names, call)| names.len() == 254 && call == b"call")
     );
 }
 
 /// The home of the key was its owner, and died when the actor's timer fired.
 #[test]
-fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
+fn a_timer_that_crashed_its_home_is_on_probation_at_the_next_home() {
     let mut shard = Fixture::of("b@h");
     // The actor's timer is due at time 5.
     shard.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
@@ -337,8 +340,10 @@ fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
     };
     assert_eq!(due.dead, [NodeName::new("a@h")]);
     let mut effects = Vec::new();
-    let ring = request(1);
-    shard.engine.ask_suspect(7, due.clone(), ring, &mut effects);
+    let timer_call = request(1);
+    shard
+        .engine
+        .ask_on_probation(7, due.clone(), timer_call, &mut effects);
     assert_eq!(effects, []);
     assert_eq!(shard.engine.due_timers(5_000), [], "it waits");
     // c has acknowledged the copy that it lacked.
@@ -350,7 +355,7 @@ fn the_call_of_a_timer_that_ended_its_home_is_a_suspect_at_the_next_home() {
             ver: 1,
         },
     );
-    let effects = calm(&mut shard, &["c@h"]);
+    let effects = sync(&mut shard, &["c@h"]);
     assert!(
         matches!(forwards(&effects)[..], [("c@h", ..)]),
         "{effects:?}"
@@ -368,7 +373,7 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
         shard.ask_with(Some("b@h"), 8, request(8));
         install(&mut shard, 2, &["a@h", "c@h"]);
         shard.put("a@h", 1, 1, state);
-        let effects = calm(&mut shard, &["a@h"]);
+        let effects = sync(&mut shard, &["a@h"]);
         assert!(
             matches!(forwards(&effects)[..], [("a@h", ..)]),
             "{effects:?}"
@@ -377,10 +382,10 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
         answers(&shard.step(Input::Refuse))
     };
     let answers = last("\u{0}\0\0");
-    let [(8, Answer::Unknown), (7, Answer::Condemned(request))] = &answers[..] else {
+    let [(8, Answer::Unknown), (7, Answer::Quarantined(request))] = &answers[..] else {
         panic!("{answers:?}");
     };
-    assert_eq!(request.1.condemned(), Some(("b@h, a@h", &b""[..])));
+    assert_eq!(request.1.quarantined(), Some(("b@h, a@h", &b""[..])));
     // A state that cannot be deserialized here may include the request.
     let unread = last("?");
     assert_eq!(unread, [(8, Answer::Unknown), (7, Answer::Unknown)]);
@@ -390,12 +395,12 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
 #[test]
 fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
     let names = ["a@h", "b@h", "c@h", "d@h"];
-    let due = |is_healed: bool| {
+    let due = |is_repaired: bool| {
         let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
         // The actor's timer is due at time 5.
         let timed = "\u{2}\u{3}\u{5}\0\0";
         install(&mut shard, 2, &names[1..]);
-        if is_healed {
+        if is_repaired {
             shard.done_by(&["b@h", "d@h"]);
         }
         shard.put("b@h", 2, 1, timed);
@@ -404,11 +409,11 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
         let due = shard.engine.due_timers(5_000).pop();
         (shard, due.expect("the timer is due"))
     };
-    let (mut shard, ring) = due(true);
-    assert_eq!(ring.dead, ["a@h", "b@h"].map(NodeName::new));
+    let (mut shard, timer_call) = due(true);
+    assert_eq!(timer_call.dead, ["a@h", "b@h"].map(NodeName::new));
     shard
         .engine
-        .ask_suspect(7, ring, request(1), &mut Vec::new());
+        .ask_on_probation(7, timer_call, request(1), &mut Vec::new());
     // The new home asks all members what they have.
     let (key, report) = (shard.key.clone(), Report::Nothing);
     let effects = shard.hear("d@h", Msg::Report { key, report });
@@ -417,7 +422,10 @@ fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
         _ => None,
     });
     let run = run.expect("a quarantined request runs at once");
-    assert!(run.condemned().is_some_and(|(dead, _)| dead == "a@h, b@h"));
+    assert!(
+        run.quarantined()
+            .is_some_and(|(dead, _)| dead == "a@h, b@h")
+    );
     // Before the barrier, no node has retried the call.
     assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);
 }

@@ -6,7 +6,7 @@ use crate::protocol::engine::{Due, Input};
 use crate::protocol::types::{Key, NodeName};
 
 #[test]
-fn the_home_rings_when_a_server_wants_a_call() {
+fn the_home_fires_the_timer_of_an_actor_when_it_is_due() {
     // The actor's timer is due at time 5.
     let timed = "\u{2}\u{3}\u{5}\0\0";
     let mut a = Fixture::of("a@h");
@@ -52,7 +52,7 @@ fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
 }
 
 #[test]
-fn a_timer_rings_in_time_or_when_a_wrong_clock_has_set_it() {
+fn a_timer_fires_in_time_or_when_a_wrong_clock_has_set_it() {
     let (asked, after) = (1_000_000, 600_000);
     let timer = (asked + after, after);
     assert_eq!(not_yet(timer, asked + after), None);

@@ -6,13 +6,13 @@ use crate::protocol::members::tests::*;
 #[test]
 fn a_witnessed_death_need_not_be_waited_for() {
     for gone in 0..3 {
-        let rest: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
+        let survivors: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
         // The guardian may reach only one of the two survivors. That node informs the other.
-        for told in [&rest[..], &rest[..1], &rest[1..]] {
+        for told in [&survivors[..], &survivors[..1], &survivors[1..]] {
             let mut net = Net::cluster(3);
             net.power_off(gone);
             witness(&mut net, gone, told);
-            let ms = net.until(3_000, "an eviction", |net| net.serving(&rest));
+            let ms = net.until(3_000, "an eviction", |net| net.serving(&survivors));
             assert!(ms < 500, "{ms}");
         }
     }

@@ -225,7 +225,7 @@ fn members_that_lost_their_files_come_back_to_those_that_their_list_does_not_nam
         breaks(Defect::NamesUntold, |planted| {
             let mut net = Net::cluster(4);
             net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
-            for (place, rest) in [(0, vec![1, 2, 3]), (1, vec![2, 3])] {
+            for (place, others) in [(0, vec![1, 2, 3]), (1, vec![2, 3])] {
                 if leaves {
                     let (for_good, token) = (false, place as u64);
                     net.input(place, Input::Leave { for_good, token });
@@ -233,7 +233,7 @@ fn members_that_lost_their_files_come_back_to_those_that_their_list_does_not_nam
                 } else {
                     net.kill(place);
                 }
-                net.until(4_000, "the others go on", |net| net.serving(&rest));
+                net.until(4_000, "the others go on", |net| net.serving(&others));
             }
             replace(&mut net, &[0, 1], &[0, 1]);
             net.run(20_000);

@@ -7,8 +7,8 @@ fn a_silent_member_is_evicted_after_the_suspicion_time() {
     for gone in 0..3 {
         let mut net = Net::cluster(3);
         net.power_off(gone);
-        let rest: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
-        let ms = net.until(4_000, "an eviction", |net| net.serving(&rest));
+        let survivors: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
+        let ms = net.until(4_000, "an eviction", |net| net.serving(&survivors));
         assert!((1_700..2_900).contains(&ms), "{ms}");
     }
 }
@@ -18,8 +18,8 @@ fn a_member_whose_address_refuses_is_evicted_when_the_promises_to_it_ran_out() {
     for gone in 0..3 {
         let mut net = Net::cluster(3);
         net.kill(gone);
-        let rest: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
-        let ms = net.until(3_000, "an eviction", |net| net.serving(&rest));
+        let survivors: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
+        let ms = net.until(3_000, "an eviction", |net| net.serving(&survivors));
         assert!(ms < 1_500, "{ms}");
     }
 }

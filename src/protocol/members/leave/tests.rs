@@ -21,8 +21,8 @@ fn who_leaves_hands_over_first() {
             (Status::Leaving, 3)
         );
         net.sync = true;
-        let rest: Vec<usize> = (0..3).filter(|p| *p != leaver).collect();
-        net.until(3_000, "a leave", |net| net.serving(&rest));
+        let others: Vec<usize> = (0..3).filter(|p| *p != leaver).collect();
+        net.until(3_000, "a leave", |net| net.serving(&others));
         assert_eq!(net.answer(9), Some(Ok(())));
         assert!(!net.sims[leaver].running);
         net.run(1_000);

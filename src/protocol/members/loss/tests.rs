@@ -33,9 +33,11 @@ fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
         }
         net.run(10);
         gone.iter().for_each(|place| net.kill(*place));
-        let rest: Vec<usize> = (0..5).filter(|place| !gone.contains(place)).collect();
+        let survivors: Vec<usize> = (0..5).filter(|place| !gone.contains(place)).collect();
         net.until(4_000, "they are voted out", |net| {
-            rest.iter().all(|place| net.seen_by(*place) == rest)
+            survivors
+                .iter()
+                .all(|place| net.seen_by(*place) == survivors)
         });
         assert_eq!(!net.losses.is_empty(), told, "{gone:?}");
     }

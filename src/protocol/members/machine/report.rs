@@ -28,7 +28,7 @@ impl Members {
     /// otherwise a quarter of one.
     pub fn pace(&self) -> Millis {
         let heartbeat = self.facts.timings().heartbeat.0;
-        let pace = Millis(heartbeat / if self.is_calm() { 1 } else { 4 }).max(Millis(1));
+        let pace = Millis(heartbeat / if self.is_idle() { 1 } else { 4 }).max(Millis(1));
         self.disks.store().map_or(pace, |_| pace.min(disks::PACE))
     }
 
@@ -123,11 +123,11 @@ impl Members {
     }
 
     /// Whether this node is a member, hears all the others, and wants no view change.
-    fn is_calm(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.facts.role == Role::Member
             && self.leave.is_none()
             && !self.vote.is_waiting()
             && !self.turn.is_wishing()
-            && self.health.is_calm(&self.facts)
+            && self.health.is_all_healthy(&self.facts)
     }
 }

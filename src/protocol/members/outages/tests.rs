@@ -101,8 +101,8 @@ impl Cluster {
 
     /// Whether these nodes serve all keys, and none of them reports a loss.
     fn is_whole(&self, places: &[usize]) -> bool {
-        let is_calm = |place: &usize| self.net.sims[*place].node.possible_loss().is_empty();
-        self.net.serving(places) && !self.has_outage() && places.iter().all(is_calm)
+        let reports_no_loss = |place: &usize| self.net.sims[*place].node.possible_loss().is_empty();
+        self.net.serving(places) && !self.has_outage() && places.iter().all(reports_no_loss)
     }
 
     fn run(&mut self, ms: u64) {

@@ -32,8 +32,8 @@ impl Driver {
                 self.nodes.partition(&node);
             }
             (_, None) => {}
-            (Fault::Rest, Some(gen_)) => {
-                self.rest(place, gen_);
+            (Fault::Passivate, Some(gen_)) => {
+                self.passivate(place, gen_);
                 if self.servers.generation(place).is_none() {
                     self.story.mark(format!("{server} is passivated"));
                 }
@@ -74,10 +74,10 @@ impl Driver {
             .add(self.port.later(0..5), Event::Restart(place.clone(), gen_));
     }
 
-    pub(super) fn rest(&mut self, place: &Place, gen_: Epoch) {
+    pub(super) fn passivate(&mut self, place: &Place, gen_: Epoch) {
         if !self.servers.is_busy(place) {
             let (key, words) = (place.1.clone(), self.servers.last_words(place));
-            self.step(&place.0, Input::Rest { key, gen_, words });
+            self.step(&place.0, Input::Passivate { key, gen_, words });
         }
     }
 }

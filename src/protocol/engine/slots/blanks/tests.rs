@@ -6,12 +6,12 @@ use crate::protocol::engine::{Effect, Engine, Input, Msg, Ran};
 use crate::protocol::types::Epoch;
 
 /// The tombstone of a deleted actor: the reply to a request, and no state.
-const BLANK: &str = "\0ring";
+const TOMBSTONE: &str = "\0ring";
 
 /// A shard that keeps a tombstone, and has installed the next view.
 fn keeper_of_a_deleted_server() -> Fixture {
     let mut shard = Fixture::of("b@h");
-    shard.hear("a@h", shard.hold(1, 7, BLANK));
+    shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
     install_next(&mut shard);
     shard
 }
@@ -90,13 +90,13 @@ fn a_node_that_waits_for_an_answer_from_an_earlier_view_says_so() {
     shard.done_by(&["a@h", "c@h"]);
     shard.key = ranked(&["c@h", "a@h", "b@h"]);
     shard.ask(1, request(1));
-    let rest = shard.key.clone();
+    let other = shard.key.clone();
     shard.key = ranked(&["a@h", "b@h", "c@h"]);
     // A request that has no answer when the next view is installed counts as old in the view after that.
     assert!(is_clean(&install_next(&mut shard)));
     shard.done_by(&["a@h", "c@h"]);
     let owner = id("c@h");
-    shard.hear("c@h", Msg::OwnerIs { key: rest, owner });
+    shard.hear("c@h", Msg::OwnerIs { key: other, owner });
     install_next(&mut shard);
     shard.done_by(&["a@h", "c@h"]);
     assert!(!is_clean(&install_next(&mut shard)));
@@ -136,25 +136,25 @@ fn wait(shard: &mut Fixture, ticks: u64) -> bool {
 fn it_stays_as_long_as_clients_may_try_again_however_many_views_come() {
     let dropped_after = |planted: Planted| {
         let mut shard = Fixture::of("b@h");
-        shard.engine = shard.engine.clone().with_blanks_for(10);
+        shard.engine = shard.engine.clone().with_tombstone_ticks(10);
         shard.engine.plant(planted);
-        shard.hear("a@h", shard.hold(1, 7, BLANK));
+        shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
         (0..20).find(|_| {
             wait(&mut shard, 1);
             erased(&complete_next(&mut shard))
         })
     };
     assert_eq!(dropped_after(Planted::NONE), Some(10));
-    assert_eq!(dropped_after(Defect::BlankForgotten.into()), Some(1));
+    assert_eq!(dropped_after(Defect::TombstoneForgotten.into()), Some(1));
 }
 
 #[test]
 fn a_shard_with_tombstones_wants_a_view_from_time_to_time() {
     let mut shard = Fixture::of("b@h");
-    shard.engine = shard.engine.clone().with_blanks_for(10);
+    shard.engine = shard.engine.clone().with_tombstone_ticks(10);
     complete_next(&mut shard);
     assert!(!wait(&mut shard, 30), "there is none");
-    shard.hear("a@h", shard.hold(1, 7, BLANK));
+    shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
     complete_next(&mut shard);
     assert!(!wait(&mut shard, 9));
     assert!(wait(&mut shard, 1));
@@ -164,14 +164,14 @@ fn a_shard_with_tombstones_wants_a_view_from_time_to_time() {
 #[test]
 fn a_node_that_serves_alone_drops_it_by_itself() {
     let view = view(1, &["a@h"]);
-    let mut engine = Engine::new(id("a@h"), view, 0, PENDING_MAX, 0).with_blanks_for(10);
+    let mut engine = Engine::new(id("a@h"), view, 0, PENDING_MAX, 0).with_tombstone_ticks(10);
     let (key, mut out) = (ranked(&["a@h"]), Vec::new());
     engine.ask(1, key.clone(), request(1), None, &mut out);
     let (gen_, ran) = (
         Epoch(1),
         Ran::Done {
             reply: data("yes"),
-            data: Some(data(BLANK)),
+            data: Some(data(TOMBSTONE)),
         },
     );
     engine.handle(
@@ -185,7 +185,7 @@ fn a_node_that_serves_alone_drops_it_by_itself() {
     );
     engine.handle(
         true,
-        Input::Rest {
+        Input::Passivate {
             key: key.clone(),
             gen_,
         },

@@ -94,7 +94,7 @@ fn a_joiner_gets_the_copies_of_which_it_is_the_keeper_now() {
 }
 
 #[test]
-fn a_server_at_rest_is_sent_again_only_if_the_members_are_others() {
+fn a_passivated_actor_is_sent_again_only_if_the_members_change() {
     let copies = |members: &[&str], planted: Planted| {
         let mut shard = Fixture::of("b@h");
         shard.engine.plant(planted);

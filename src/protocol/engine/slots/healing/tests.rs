@@ -12,23 +12,23 @@ use crate::protocol::types::{Epoch, Key, Kind};
 fn what_is_not_in_place_is_sent_again_a_bounded_number_at_a_time() {
     let mut shard = Fixture::keeper_of(RESENT_AT_A_TICK + 1);
     let all = RESENT_AT_A_TICK + 1;
-    let heal = |shard: &mut Fixture, first: Input| {
+    let repair = |shard: &mut Fixture, first: Input| {
         let mut copies = shard.step(first).len();
-        while shard.engine.is_healing() {
-            let more = shard.step(Input::Heal).len();
+        while shard.engine.is_repairing() {
+            let more = shard.step(Input::Repair).len();
             assert!((1..RESENT_AT_A_TICK).contains(&more));
             copies += more;
         }
         copies
     };
     let install = Input::Install(view(2, &["b@h", "c@h"]));
-    assert_eq!(heal(&mut shard, install), all);
-    assert_eq!(shard.step(Input::Heal), []);
+    assert_eq!(repair(&mut shard, install), all);
+    assert_eq!(shard.step(Input::Repair), []);
     for _ in 0..2 {
         assert_eq!(shard.step(Input::Tick).len(), RESENT_AT_A_TICK);
     }
     // When a peer reconnects, all unacknowledged copies are retransmitted at once.
-    assert_eq!(heal(&mut shard, Input::Linked), all);
+    assert_eq!(repair(&mut shard, Input::Linked), all);
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn a_copy_is_not_sent_back() {
 fn copied(shard: &mut Fixture, input: Input) -> Vec<Key> {
     let mut out = Vec::new();
     shard.engine.handle(true, input, &mut out);
-    while shard.engine.is_healing() {
-        shard.engine.handle(true, Input::Heal, &mut out);
+    while shard.engine.is_repairing() {
+        shard.engine.handle(true, Input::Repair, &mut out);
     }
     let key = |effect| match effect {
         Effect::Copy { key, .. } => Some(key),

@@ -16,12 +16,12 @@ fn keeper_of(keys: usize) -> Fixture {
 fn the_barrier_waits_until_all_keys_were_looked_at() {
     let mut shard = keeper_of(5);
     shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-    assert!(shard.engine.is_healing());
+    assert!(shard.engine.is_repairing());
     shard.engine.sweep_at_once(1);
     let mut steps = 0;
-    while shard.engine.is_healing() {
+    while shard.engine.is_repairing() {
         assert!(!shard.engine.done_sent());
-        shard.step(Input::Heal);
+        shard.step(Input::Repair);
         shard.engine.audit().expect("the audit passes");
         steps += 1;
     }
@@ -53,7 +53,7 @@ fn a_key_that_is_touched_is_looked_at_first() {
             .record(&shard.key)
             .is_some_and(|rec| rec.3.is_none())
     );
-    let effects = shard.step(Input::Heal);
+    let effects = shard.step(Input::Repair);
     assert_eq!(shard.copies_to("c@h", &effects).len(), 1);
     shard.engine.audit().expect("the audit passes");
 }
@@ -66,7 +66,7 @@ fn a_view_may_come_before_all_keys_were_looked_at_under_the_last() {
     shard.engine.sweep_at_once(1_000);
     shard.step(Input::Install(view(3, &["b@h", "c@h", "d@h"])));
     shard.engine.audit().expect("the audit passes");
-    assert!(!shard.engine.is_healing());
+    assert!(!shard.engine.is_repairing());
     assert!(!shard.engine.done_sent());
 }
 
@@ -96,9 +96,9 @@ fn no_key_is_taken_for_looked_at_when_the_numbers_come_round() {
     shard.engine.slots().inventory.set_stamp(u16::MAX);
     shard.engine.sweep_at_once(2);
     shard.step(Input::Install(view(3, &["b@h", "c@h", "d@h"])));
-    while shard.engine.is_healing() {
+    while shard.engine.is_repairing() {
         shard.engine.audit().expect("the audit passes");
-        shard.step(Input::Heal);
+        shard.step(Input::Repair);
     }
     let slots = shard.engine.slots().unswept().clone();
     let is_orphan = |key: &Key| {
@@ -113,8 +113,8 @@ fn who_joins_leaves_most_keys_as_they_are() {
     let mut shard = keeper_of(100);
     shard.engine.sweep_at_once(10);
     shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h", "d@h"])));
-    while shard.engine.is_healing() {
-        shard.step(Input::Heal);
+    while shard.engine.is_repairing() {
+        shard.step(Input::Repair);
         shard.engine.audit().expect("the audit passes");
     }
     let (placement, me) = (Placement::of(shard.engine.view()), &id("b@h"));
@@ -140,8 +140,8 @@ fn what_a_keeper_lacks_is_put_again_though_the_ranking_is_the_same() {
     let effects = shard.step(Input::Install(view(2, &names)));
     assert_eq!(shard.copies_to("b@h", &effects).len(), 1);
     shard.engine.sweep_at_once(1);
-    while shard.engine.is_healing() {
-        shard.step(Input::Heal);
+    while shard.engine.is_repairing() {
+        shard.step(Input::Repair);
     }
     assert!(!shard.engine.done_sent());
     shard.acked("b@h", 1);
@@ -156,15 +156,15 @@ fn slots_that_move_meanwhile_are_looked_at() {
         let old: Vec<Key> = slots.map(|(key, _)| key.clone()).collect();
         shard.step(Input::Install(view(2, &["b@h", "c@h"])));
         shard.engine.sweep_at_once(swept);
-        shard.step(Input::Heal);
+        shard.step(Input::Repair);
         let moves = shard.engine.slots().unswept().moves();
         for n in 0..100 {
             shard.key = Key::new(Kind(3), format!("new{n}"));
             shard.put("c@h", 2, 1, "1");
         }
         assert_ne!(shard.engine.slots().unswept().moves(), moves);
-        while shard.engine.is_healing() {
-            shard.step(Input::Heal);
+        while shard.engine.is_repairing() {
+            shard.step(Input::Repair);
         }
         shard.engine.audit().expect("the audit passes");
         let record = |key| shard.engine.record(key);
